@@ -60,9 +60,7 @@ func (a *API) serve(r *route, d listenerPolicy) gin.HandlerFunc {
 		if q.counted {
 			a.requests.leave(q.caller)
 		}
-		if q.room != nil {
-			q.room.leave()
-		}
+		q.room.leave()
 		a.recorder.Request(r.op, label(code), q.took.Seconds())
 	}
 }
@@ -138,9 +136,11 @@ func (q *call) count() *problem {
 	return nil
 }
 
-// reserve takes room for a list before it is built.
+// reserve takes room for a list before it is built. On a busy machine, lists could be built faster than
+// the answers that they cut off leave memory, so it also waits for these.
 func (q *call) reserve() *problem {
-	if q.room = q.api.lists.reserve(q.r.Context(), expectedAnswer, nil); q.room == nil {
+	ctx := q.r.Context()
+	if q.room = q.api.lists.reserve(ctx, expectedAnswer, nil); q.room == nil || !q.api.answers.drain(ctx) {
 		return &problem{code: raftnode.Overloaded,
 			detail: "nothing happened; this sidecar builds as many lists as its memory allows; try again a little later"}
 	}

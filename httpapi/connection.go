@@ -131,6 +131,18 @@ func connectionOf(ctx context.Context) *connection {
 	return nil
 }
 
+// disconnect closes the connection of a request in the background. All its reads and writes then fail.
+// A write deadline is not enough: net/http reads the rest of a request before it writes, and TLS sets
+// another deadline for its close message.
+func disconnect(ctx context.Context) {
+	if c := connectionOf(ctx); c != nil {
+		c.dropUnsent()
+		go c.Close()
+	} else if c, served := ctx.Value(connectionKey{}).(net.Conn); served {
+		go c.Close()
+	}
+}
+
 // connectionOver reports whether the other side has closed the connection. It checks the socket
 // itself, because net/http may not have noticed yet. For example, a client may have disconnected
 // while this process was paused, before its request is read.

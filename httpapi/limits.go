@@ -24,7 +24,8 @@ const (
 	expectedAnswer = 4 << 20         // room for an answer of unknown size, such as a list
 	MaxBodies      = 8 << 20         // total size of the large requests that are in memory
 	MaxWrites      = 8 << 20         // the same for values of locks, until they are stored
-	roomWithin     = 1 * time.Second // for a large request or answer to get room
+	slowAfter      = 1 * time.Second // a client that sends a large request for longer may lose its room
+	roomWithin     = 2 * slowAfter   // for a large request or answer to get room, also that of a slow client
 	lookForRoom    = 10 * time.Millisecond
 	MaxUnsent      = 32 << 10 // buffered by the kernel if the client's receive window is full
 	// MaxUnread is how much the kernel buffers of what a client sends ahead, such as further requests

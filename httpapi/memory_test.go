@@ -1,8 +1,12 @@
 package httpapi_test
 
 import (
+	"bufio"
 	"context"
+	"crypto/tls"
 	"io"
+	"net"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"runtime"
@@ -14,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/internal/testca"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -24,75 +29,201 @@ type stuckWriter struct {
 	untaken *atomic.Int64 // bytes, of all these clients
 	begun   chan int64    // what untaken was after this write had begun
 	cut     chan struct{}
-	size    atomic.Int64
+	lingers time.Duration // from the cut until the write fails, as on a busy machine
 }
 
 func (w *stuckWriter) Write(b []byte) (int, error) {
 	if len(b) <= httpapi.LargeAnswerBytes {
 		return len(b), nil
 	}
-	w.size.Store(int64(len(b)))
-	w.begun <- w.untaken.Add(int64(len(b)))
-	<-w.cut
-	return 0, os.ErrDeadlineExceeded
+	return 0, w.stick(int64(len(b))) // the garbage collector no longer counts b for this writer
 }
 
-func (w *stuckWriter) SetWriteDeadline(t time.Time) error {
-	if !t.IsZero() && !t.After(time.Now()) {
-		w.untaken.Add(-w.size.Load())
-		close(w.cut)
-	}
+func (w *stuckWriter) stick(size int64) error {
+	w.begun <- w.untaken.Add(size)
+	<-w.cut
+	time.Sleep(w.lingers)
+	w.untaken.Add(-size)
+	return os.ErrDeadlineExceeded
+}
+
+// get returns a request that arrives on the connection of this client.
+func (w *stuckWriter) get(target string) *http.Request {
+	r := formRequest("GET", target, "")
+	return r.WithContext(httpapi.NewServer(nil, nil, nil).ConnContext(r.Context(), stuckConn{cut: w.cut}))
+}
+
+type stuckConn struct {
+	net.Conn
+	cut chan struct{}
+}
+
+func (c stuckConn) Close() error {
+	close(c.cut)
 	return nil
 }
 
 // TestInFlight_SlowReaders_CutsOffTheSlowest: what clients have not taken yet is in memory.
 func TestInFlight_SlowReaders_CutsOffTheSlowest(t *testing.T) {
-	node := subscribed()
-	state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-	node.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
-		s := fakeSub{make(chan raftnode.Delivery, 1)}
-		s.deliveries <- raftnode.Delivery{State: state}
-		return s, nil
-	}
-	large := holder
-	large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
-	node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-		return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, raftnode.ReadInfo{Index: 1}, nil
-	}
-	api := httpapi.New(httpapi.Config{Node: node}).Handler()
-	const readers = 200
-	clients := make([]*stuckWriter, readers)
-	var untaken atomic.Int64
-	var done sync.WaitGroup
-	for i := range clients {
-		target := "/v1/events"
-		if i%20 == 0 {
-			target = "/v1/locks/a"
+	synctest.Test(t, func(t *testing.T) {
+		node := subscribed()
+		state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+		node.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
+			s := fakeSub{make(chan raftnode.Delivery, 1)}
+			s.deliveries <- raftnode.Delivery{State: state}
+			return s, nil
 		}
-		w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64),
-			cut: make(chan struct{})}
-		clients[i] = w
-		done.Go(func() { api.ServeHTTP(w, formRequest("GET", target, "")) })
-		if now := <-w.begun; now > httpapi.MaxInFlight {
-			t.Fatalf("%d clients have not taken %d bytes", i+1, now)
+		large := holder
+		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
+		node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+			return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, raftnode.ReadInfo{Index: 1}, nil
 		}
-	}
-	left := 0
-	for _, w := range clients {
-		select {
-		case <-w.cut:
-			if left > 0 {
-				t.Error("a client was cut off before a slower one")
+		api := httpapi.New(httpapi.Config{Node: node}).Handler()
+		const readers = 200
+		clients := make([]*stuckWriter, readers)
+		var untaken atomic.Int64
+		var done sync.WaitGroup
+		for i := range clients {
+			target := "/v1/events"
+			if i%20 == 0 {
+				target = "/v1/locks/a"
 			}
-		default:
-			left++
-			close(w.cut)
+			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64),
+				cut: make(chan struct{})}
+			clients[i] = w
+			done.Go(func() { api.ServeHTTP(w, w.get(target)) })
+			<-w.begun
+			synctest.Wait()
+			if now := untaken.Load(); now > httpapi.MaxInFlight {
+				t.Fatalf("%d clients have not taken %d bytes", i+1, now)
+			}
 		}
+		left := 0
+		for _, w := range clients {
+			select {
+			case <-w.cut:
+				if left > 0 {
+					t.Error("a client was cut off before a slower one")
+				}
+			default:
+				left++
+				close(w.cut)
+			}
+		}
+		if left < readers/4 || left == readers {
+			t.Errorf("%d of %d clients are left", left, readers)
+		}
+		done.Wait()
+	})
+}
+
+// TestInFlight_CutOffAnswersLinger_ListsWait: an answer is in memory until its write has failed. Other answers must
+// not wait for that: they have been built, and would pile up.
+func TestInFlight_CutOffAnswersLinger_ListsWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 1 << 20
+		large := holder
+		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", size)}}
+		info := lease.Info{Name: "a", Holders: []lease.Holder{large}}
+		node := newFakeNode()
+		node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+			return lease.Answer{Info: &info, Infos: []lease.Info{info}}, raftnode.ReadInfo{Index: 1}, nil
+		}
+		h := httpapi.New(httpapi.Config{Node: node}).Handler()
+		var untaken atomic.Int64
+		var clients []*stuckWriter
+		var done sync.WaitGroup
+		read := func(target string) (inMemory int64) {
+			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64),
+				cut: make(chan struct{}), lingers: time.Second}
+			clients = append(clients, w)
+			done.Go(func() { h.ServeHTTP(w, w.get(target)) })
+			return <-w.begun
+		}
+		const enough = 3 * httpapi.MaxInFlight / size
+		for range enough {
+			if now := read("/v1/locks"); now > 2*httpapi.MaxInFlight+2*size {
+				t.Errorf("lists take %d bytes", now)
+			}
+		}
+		began := time.Now()
+		for range enough {
+			read("/v1/locks/a")
+		}
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("answers have waited for %v", waited)
+		}
+		synctest.Wait()
+		for _, w := range clients {
+			select {
+			case <-w.cut:
+			default:
+				close(w.cut)
+			}
+		}
+		done.Wait()
+	})
+}
+
+// TestInFlight_ClientsAreStuck_LeaveAtOnce: a write waits for more than its reader. net/http first reads the rest
+// of the request, and TLS sends a close message after a failure. A list would wait for both.
+func TestInFlight_ClientsAreStuck_LeaveAtOnce(t *testing.T) {
+	const request = "GET /openapi.yaml HTTP/1.1\r\nHost: localhost\r\n"
+	for name, c := range map[string]struct {
+		tls bool
+		end string // of the requests of stuck clients
+	}{
+		"they do not read":          {false, "\r\n"},
+		"they do not read with TLS": {true, "\r\n"},
+		"they do not send the body": {false, "Content-Length: 10\r\n\r\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				dial := servePipes(t, c.tls)
+				send := func(text string) net.Conn {
+					conn := dial()
+					if _, err := io.WriteString(conn, text); err != nil {
+						t.Fatal(err)
+					}
+					synctest.Wait()
+					return conn
+				}
+				began := time.Now()
+				for range httpapi.MaxInFlight / httpapi.LargeAnswerBytes {
+					send(request + c.end)
+				}
+				resp, err := http.ReadResponse(bufio.NewReader(send("GET /v1/locks HTTP/1.1\r\nHost: localhost\r\n\r\n")), nil)
+				if waited := time.Since(began); err != nil || resp.StatusCode != http.StatusOK || waited > 0 {
+					t.Errorf("a list, after %v: %v, %v", waited, resp, err)
+				}
+			})
+		})
 	}
-	if left < readers/4 || left == readers {
-		t.Errorf("%d of %d clients are left", left, readers)
+}
+
+// servePipes serves the API on connections without buffers, and returns a function that opens one.
+func servePipes(t *testing.T, secure bool) (dial func() net.Conn) {
+	t.Helper()
+	ca, cert, accepted := testca.New(t), new(httpapi.Certificate), make(pipes)
+	if err := cert.Load(ca.Server(t)); err != nil {
+		t.Fatal(err)
 	}
-	done.Wait()
+	l := httpapi.Watch(accepted)
+	if secure {
+		l = cert.Secure(l, nil)
+	}
+	s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(), nil, nil)
+	go func() { _ = s.Serve(l) }()
+	t.Cleanup(func() { _ = s.Close() })
+	return func() net.Conn {
+		client, server := net.Pipe()
+		t.Cleanup(func() { _ = client.Close() })
+		accepted <- server
+		if secure {
+			return tls.Client(client, &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost"})
+		}
+		return client
+	}
 }
 
 // ampersands is padding that a form may have.
@@ -140,7 +271,7 @@ func TestBody_RequestWaits_IsNotKept(t *testing.T) {
 }
 
 // Lists of a full group take memory before they are sent.
-func TestList_ManyAtOnce_AreRefusedAfterASecond(t *testing.T) {
+func TestList_ManyAtOnce_AreRefusedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
 		var asked atomic.Int64
@@ -159,7 +290,7 @@ func TestList_ManyAtOnce_AreRefusedAfterASecond(t *testing.T) {
 		if building != 4 || len(codes) > 0 {
 			t.Errorf("%d lists are built at the same time, and %d were refused at once", building, len(codes))
 		}
-		time.Sleep(2 * time.Second)
+		time.Sleep(3 * time.Second)
 		close(goOn)
 		got := map[int]int{}
 		for range cap(codes) {
@@ -186,6 +317,7 @@ func TestInFlight_ListsWait_CutOffNobody(t *testing.T) {
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		var all sync.WaitGroup
+		defer all.Wait()
 		for range 10 {
 			all.Go(func() { ask(t, h, formRequest("GET", "/v1/locks", "")) })
 		}
@@ -194,7 +326,7 @@ func TestInFlight_ListsWait_CutOffNobody(t *testing.T) {
 		for range 2 {
 			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64, 1),
 				cut: make(chan struct{})}
-			all.Go(func() { h.ServeHTTP(w, formRequest("GET", "/v1/locks/a", "")) })
+			all.Go(func() { h.ServeHTTP(w, w.get("/v1/locks/a")) })
 			synctest.Wait()
 			defer func() {
 				select {
@@ -210,6 +342,17 @@ func TestInFlight_ListsWait_CutOffNobody(t *testing.T) {
 	})
 }
 
+// halfSent is a client that does not send the end of its body.
+type halfSent struct {
+	*httptest.ResponseRecorder
+	body *io.PipeReader
+}
+
+func (w halfSent) SetReadDeadline(time.Time) error {
+	time.AfterFunc(50*time.Millisecond, func() { w.body.CloseWithError(os.ErrDeadlineExceeded) }) // the processors are busy
+	return nil
+}
+
 // A client that announces large bodies and does not send them takes no room from others for long.
 func TestBody_LargeOnesHalfSent_MakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -219,14 +362,14 @@ func TestBody_LargeOnesHalfSent_MakeRoom(t *testing.T) {
 		for range httpapi.MaxBodies / httpapi.MaxBodyBytes {
 			body, client := io.Pipe()
 			defer client.Close()
-			r := httptest.NewRequest("POST", "/v1/locks/a", body)
+			r := httptest.NewRequest("POST", "http://localhost/v1/locks/a", body)
 			r.ContentLength = httpapi.MaxBodyBytes
-			all.Go(func() { h.ServeHTTP(httptest.NewRecorder(), r) })
+			all.Go(func() { h.ServeHTTP(halfSent{httptest.NewRecorder(), body}, r) })
 		}
 		synctest.Wait()
 		began := time.Now()
 		large := formRequest("POST", "/v1/locks/b", "metadata.k="+strings.Repeat("x", 4000)+strings.Repeat("&", 1000))
-		if resp := ask(t, h, large); resp.StatusCode != 201 || time.Since(began) > time.Second {
+		if resp := ask(t, h, large); resp.StatusCode != 201 || time.Since(began) > 2*time.Second {
 			t.Errorf("status %d after %v", resp.StatusCode, time.Since(began))
 		}
 	})

@@ -83,9 +83,7 @@ func (q *call) answer(status int) *problem {
 
 func (q *call) send(status int, contentType []string) {
 	q.working(false)
-	if q.room != nil {
-		q.room.leave() // from here on, a slow client delays the answer, and can be cut off
-	}
+	q.room.leave() // from here on, a slow client delays the answer, and can be cut off
 	w := q.gin.Writer
 	h := w.Header()
 	h["Content-Type"] = contentType
@@ -106,14 +104,15 @@ func (q *call) send(status int, contentType []string) {
 
 // write sends b, and logs a failure. It fails if the client does not receive b in time.
 func (q *call) write(b []byte, within time.Duration) error {
+	if len(b) > LargeAnswerBytes {
+		ctx := q.r.Context()
+		defer q.api.answers.take(len(b), func() { disconnect(ctx) }).leave()
+	}
 	control := q.control()
 	// Writers in tests may not support deadlines, but have no slow clients either.
 	if control.SetWriteDeadline(time.Now().Add(within)) == nil {
 		// The deadline belongs to the connection and would affect the next answer.
 		defer control.SetWriteDeadline(time.Time{})
-	}
-	if len(b) > LargeAnswerBytes {
-		defer q.api.answers.take(len(b), func() { _ = control.SetWriteDeadline(time.Now()) }).leave()
 	}
 	_, err := q.gin.Writer.Write(b)
 	if err == nil {

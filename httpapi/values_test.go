@@ -140,7 +140,7 @@ func testManyValues(t *testing.T, path, parameter string, refusal int) {
 				codes <- ask(t, h, formRequest("PUT", path, parameter+strings.Repeat("x", lease.MaxDataBytes))).StatusCode
 			}()
 		}
-		time.Sleep(2 * time.Second)
+		time.Sleep(3 * time.Second)
 		if refused := len(codes); refused != cap(codes)/2 {
 			t.Errorf("%s: %d of %d values were refused", path, refused, cap(codes))
 		}

@@ -62,6 +62,8 @@ var catalogue = []behaviour{
 	{"events from the start, again and again", few, false, always(get("/v1/events")), hangUp},
 	{"refusals that list long holders", crowd, false, always(post("/v1/locks/"+semaphore, "limit=16")), read},
 	{"pages that nobody reads", crowd, false, always(""), pour(strings.ReplaceAll(get("/ui/detail.js"), closing, ""))},
+	{"pages for requests without their body", few, false,
+		always(strings.Replace(get("/openapi.yaml"), closing, "Content-Length: 10\r\n", 1)), read},
 	{"metrics that nobody reads", scrapers, true, always(""), pour(strings.ReplaceAll(get("/metrics"), closing, ""))},
 
 	// Much work.
