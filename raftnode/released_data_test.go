@@ -24,8 +24,7 @@ const (
 // TestReleasedData_ThisBuild_GoesOn opens data directories that earlier builds have written, and goes on where
 // their groups ended. Each is a zip file, beside a text that says what the group told its clients last.
 //
-// Until the first release, -update may write the directories anew. Each release gives unreleased its own
-// name, and then the files stay as they are: docs/releases.md says when.
+// -update writes the directories of the next release. Those of a release never change: see docs/releases.md.
 func TestReleasedData_ThisBuild_GoesOn(t *testing.T) {
 	if *update {
 		t.Run("update", func(t *testing.T) {

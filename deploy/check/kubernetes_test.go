@@ -75,7 +75,7 @@ var slips = []slip{
 	{"probes", "statefulset", thePod, `path: "/readyz?settled=1"`, "path: /readyz"},
 	{"grace", "statefulset", "sidecar/pod.yaml", "terminationGracePeriodSeconds: 60", "terminationGracePeriodSeconds: 50"},
 	{"grace", "deployment", thePod, "value: 5s", "value: 25s"},
-	{"images", "statefulset", "sidecar/kustomization.yaml", "newTag: 0.1.0", "newTag: latest"},
+	{"images", "statefulset", "sidecar/kustomization.yaml", "newTag: 1.0.0", "newTag: latest"},
 	{"images", "cronjob", "cronjob/job.yaml", "image: nightly:1.0.0", "image: nightly"},
 	{"privileges", "deployment", thePod, "drop: [ALL]", "drop: [NET_RAW]"},
 	{"privileges", "deployment", thePod, "runAsUser: 65532", "runAsUser: 0"},

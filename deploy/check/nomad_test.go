@@ -46,7 +46,7 @@ func TestNomadJobFitsTheProgram(t *testing.T) {
 		{"count = 3", "count = 6"},
 		{`kill_timeout = "30s"`, `kill_timeout = "20s"`},
 		{`kill_timeout = "30s"`, `kill_timeout = "60s"`},
-		{"sidelock:0.1.0", "sidelock:latest"},
+		{"sidelock:1.0.0", "sidelock:latest"},
 		{`change_mode = "noop"`, `change_mode = "restart"`},
 		{`nomadService "web-sidelock"`, `nomadService "web"`},
 		{`perms       = "0400"`, `perms       = "0444"`},

@@ -15,7 +15,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
   - name: recover
-    image: sidelock:0.1.0 # the release that last used this volume
+    image: sidelock:1.0.0 # the release that last used this volume
     args: [recover, --data-dir, /var/lib/sidelock/node, --show]
     securityContext:
       runAsUser: 65532 # the owner of the data

@@ -63,7 +63,7 @@ job "web" {
       kill_timeout = "30s"
 
       config {
-        image           = "sidelock:0.1.0"
+        image           = "sidelock:1.0.0"
         args            = ["serve"]
         readonly_rootfs = true
         cap_drop        = ["all"]

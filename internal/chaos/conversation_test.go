@@ -31,8 +31,7 @@ const (
 // TestConversations_OfEachRelease_GoAlike repeats what clients of each release have sent. The answers must be the
 // same, apart from times, tokens and IDs. They may have new fields.
 //
-// Until the first release, -update may write the conversation anew. Each release gives the file its own name, and
-// then it stays as it is: docs/releases.md says when.
+// -update records the conversation of the next release. That of a release never changes: see docs/releases.md.
 func TestConversations_OfEachRelease_GoAlike(t *testing.T) {
 	t.Parallel()
 	if *update {

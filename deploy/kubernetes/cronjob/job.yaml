@@ -22,7 +22,7 @@ spec:
             - {name: SIDELOCK_EPHEMERAL, value: "true"} # leave the group at the end; otherwise it is shown as missing for 15 minutes
           containers:
           - name: nightly
-            # Your job's image. It must contain sidelock: `COPY --from=sidelock:0.1.0 /sidelock /usr/local/bin/`
+            # Your job's image. It must contain sidelock: `COPY --from=sidelock:1.0.0 /sidelock /usr/local/bin/`
             image: nightly:1.0.0
             # If the lock is lost, the job is stopped before another one can get it. A replacement pod waits until the old pod has
             # released the lock, or its lease has expired.

@@ -8,7 +8,7 @@ configurations:
 - names.yaml
 images:
 - name: sidelock
-  newTag: 0.1.0 # set newName too, if you use your own registry
+  newTag: 1.0.0 # set newName too, if you use your own registry
 replacements: # each one copies a part of podtemplate.yaml into the three kinds of workload
 - source: {kind: PodTemplate, name: sidelock, fieldPath: 'template.spec.initContainers.[name=sidelock]'}
   targets:
