@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -178,6 +179,9 @@ func (m *machine) cpu() (sum time.Duration) {
 	return sum
 }
 
+// ofPatroni matches the lines of Patroni above the level DEBUG. Those of PostgreSQL have a time zone.
+var ofPatroni = regexp.MustCompile(`^\S+ \S+ (INFO|WARNING|ERROR): `)
+
 // showLog logs the last lines of Patroni itself.
 func (m *machine) showLog() {
 	log, err := os.ReadFile(m.path(database) + ".log")
@@ -186,7 +190,7 @@ func (m *machine) showLog() {
 	}
 	var own []string
 	for line := range strings.Lines(string(log)) {
-		if strings.Contains(line, " INFO: ") || strings.Contains(line, " WARNING: ") || strings.Contains(line, " ERROR: ") {
+		if ofPatroni.MatchString(line) {
 			own = append(own, line)
 		}
 	}

@@ -18,6 +18,9 @@ type store struct {
 	// refusesEmpty means that Patroni refuses the members after they have lost their disks, until it restarts: their
 	// cluster ID is the same, and their Raft term is lower.
 	refusesEmpty bool
+	// revokesEarly means that a member that wakes up from a pause can revoke the lease of the new primary. Rows are
+	// lost then: see findings/etcd-woken-leader-revokes-renewed-lease.sh.
+	revokesEarly bool
 }
 
 var sidelock = store{
@@ -45,6 +48,7 @@ func etcd(t *testing.T) store {
 	return store{
 		name:         "etcd",
 		refusesEmpty: true,
+		revokesEarly: true,
 		command: func(m *machine, all []*machine) []string {
 			var peers []string
 			for _, other := range all {
