@@ -84,6 +84,9 @@ func (b *box) wipe() {
 	b.dir = filepath.Join(b.w.root, fmt.Sprintf("%s-%d", b.name, b.w.copies))
 	b.w.mu.Unlock()
 	b.s.mu.Lock()
+	if b.id != "" {
+		b.s.wiped[b.id] = b.down
+	}
 	b.unsound, b.obsolete, b.older, b.id = false, false, nil, ""
 	b.s.mu.Unlock()
 	b.fatals = make(chan error, 8)
@@ -174,10 +177,15 @@ func (s *search) watchConfigurations() {
 // lately returns the nodes that can be reached or could be while the leader asked who would vote.
 // s.mu is held.
 func (s *search) lately() map[raft.ServerID]bool {
-	alive := map[raft.ServerID]bool{}
+	alive, within := map[raft.ServerID]bool{}, 2*s.w.timing.LeaderLease+50*time.Millisecond
 	for _, b := range s.boxes {
-		if b.reachable(2*s.w.timing.LeaderLease + 50*time.Millisecond) {
+		if b.reachable(within) {
 			alive[b.id] = true
+		}
+	}
+	for id, down := range s.wiped {
+		if time.Since(down) < within {
+			alive[id] = true
 		}
 	}
 	return alive

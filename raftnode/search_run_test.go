@@ -41,6 +41,7 @@ type search struct {
 	known  raft.Configuration            // the latest that was committed
 	newest uint64                        // its index
 	recent map[string]raft.Configuration // the last one in the log of each box
+	wiped  map[raft.ServerID]time.Time   // when the nodes went down whose disks are gone
 }
 
 // box is a host of a search.
@@ -88,7 +89,7 @@ func newSearch(t *testing.T, root string, seed uint64, sum *summary) *search {
 	}
 	s := &search{w: w, seed: seed, rng: rng, sum: sum, h: newHistory(), spares: spares, jobs: make(chan func(), 1000),
 		begun: time.Now(), over: make(chan struct{}),
-		made: map[string]made{}, recent: map[string]raft.Configuration{}}
+		made: map[string]made{}, recent: map[string]raft.Configuration{}, wiped: map[raft.ServerID]time.Time{}}
 	size := founders + spares + rng.IntN(2)
 	for i := range size + spareDisk {
 		name := fmt.Sprintf("n%d", i+1)

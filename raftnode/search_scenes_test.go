@@ -48,6 +48,9 @@ func (s *search) play(one scene) {
 	if !s.mustServe("before a scene", 30*time.Second) || !s.inOrder(20*time.Second) {
 		return
 	}
+	if one.spare && len(s.configuration().Servers) == founders {
+		return // after a recovery, too few sidecars may run
+	}
 	s.note("scene: %s", one.name)
 	s.sum.add("scene: "+one.name, 1)
 	one.play(s)
