@@ -83,6 +83,9 @@ func Of(g Group) Report {
 		r.Says = "stopped: this sidecar was elected Raft leader and cannot serve: " + g.Unfit
 	case g.Refusal != "":
 		r.Says = "stopped: the group refuses this sidecar: " + g.Refusal
+	case v.voters == 0: // an agent learns them from the Raft leader
+		r.Says = "starting: this sidecar has found its group, and has not heard from a Raft leader yet"
+		r.Causes = append(r.Causes, "if this lasts, run `sidelock status` on a voter")
 	case v.tolerance < 0 && v.alive+len(v.strangers) >= v.needed:
 		r.Says = fmt.Sprintf("stopped: %s in another group", run(v.strangers))
 	case v.tolerance < 0 && v.alive+v.refusing >= v.needed:

@@ -159,6 +159,8 @@ var situations = []struct {
 			unled(g)
 			g.Fresh = true
 		})},
+	{"this sidecar knows no voter, because its group has no Raft leader", Stopped,
+		"starting: this sidecar has found its group, and has not heard from a Raft leader yet", with(led("n4:a"), unled)},
 	{"this sidecar has no group yet", Stopped,
 		"starting: REASON", Group{Waiting: "REASON"}},
 	{"this sidecar stops", Stopped,
