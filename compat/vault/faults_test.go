@@ -18,6 +18,7 @@ var count = flag.Int("faults", 0, "how many faults to inject; 6 are one of each 
 const (
 	activeWithin = 2 * time.Minute
 	lasts        = 5 * time.Second // how long a fault lasts after another server is active
+	hearWithin   = time.Second     // for a server to hear of its loss after the repair
 )
 
 // fault is what happens to the active server.
@@ -25,6 +26,7 @@ type fault struct {
 	name           string
 	strike, repair func(*server)
 	deaf           bool // the server cannot hear that it lost its lock: Consul's client has no timeout
+	wakes          bool // after the repair, the server can answer a request before it hears of its loss
 }
 
 var faults = []fault{
@@ -32,7 +34,7 @@ var faults = []fault{
 	{name: "stopped", strike: func(s *server) { s.signal(syscall.SIGTERM) }, repair: func(s *server) { s.kill(); s.start() }},
 	{name: "killed", strike: (*server).kill, repair: (*server).start},
 	{name: "paused", strike: func(s *server) { s.signal(syscall.SIGSTOP) },
-		repair: func(s *server) { s.signal(syscall.SIGCONT) }},
+		repair: func(s *server) { s.signal(syscall.SIGCONT) }, wakes: true},
 	{name: "its sidecar killed", strike: func(s *server) { s.sidecar.Kill() },
 		repair: func(s *server) { s.sidecar.Start() }},
 	{name: "its sidecar paused", strike: func(s *server) { s.sidecar.Pause() },
@@ -70,7 +72,9 @@ func TestActive_Faults_AnotherTakesOver(t *testing.T) {
 		time.Sleep(lasts)
 		allowed := time.Duration(0)
 		if f.deaf {
-			allowed = time.Since(another) + time.Second // to hear of it after the repair
+			allowed = time.Since(another) + hearWithin
+		} else if f.wakes {
+			allowed = hearWithin
 		}
 		f.repair(old)
 		w.awaitOne()
