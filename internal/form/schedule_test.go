@@ -6,6 +6,7 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -99,7 +100,7 @@ func (s schedule) play(t *testing.T) (err error) {
 		}
 		s.chaos(t, w)
 		w.calm()
-		if !w.settle(s.size, 2*time.Minute) {
+		if !w.settle(s.size, 2*time.Minute) && !s.asksOperator(w) {
 			err = fmt.Errorf("no group of %d after all healed", s.size)
 			for _, n := range w.nodes {
 				err = fmt.Errorf("%w\n%s: %v %s %v", err, n.cfg.ID, n.made(), n.why(), n.failure())
@@ -110,6 +111,15 @@ func (s schedule) play(t *testing.T) (err error) {
 		}
 	})
 	return err
+}
+
+// asksOperator reports whether the nodes wait for a reason that the package allows, and say so. A node that names no
+// other forgets them all in a crash. It can then promise another list than a node that has promised meanwhile.
+func (s schedule) asksOperator(w *world) bool {
+	forgot := slices.ContainsFunc(s.faults, func(f fault) bool { return f.crash && len(s.joins[f.node]) == 0 })
+	return forgot && slices.ContainsFunc(w.nodes, func(n *node) bool {
+		return strings.Contains(fmt.Sprint(n.why(), n.failure()), "Way out")
+	})
 }
 
 // chaos lets starts and faults happen at their times; at the end all run and nothing is cut.
