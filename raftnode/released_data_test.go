@@ -24,7 +24,7 @@ const (
 // TestReleasedData_ThisBuild_GoesOn opens data directories that earlier builds have written, and goes on where
 // their groups ended. Each is a zip file, beside a text that says what the group told its clients last.
 //
-// -update writes the directories of the next release. Those of a release never change: see docs/releases.md.
+// -update writes the directories of the next release. Released ones never change: see docs/releases.md.
 func TestReleasedData_ThisBuild_GoesOn(t *testing.T) {
 	if *update {
 		t.Run("update", func(t *testing.T) {

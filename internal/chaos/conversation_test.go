@@ -31,7 +31,7 @@ const (
 // TestConversations_OfEachRelease_GoAlike repeats what clients of each release have sent. The answers must be the
 // same, apart from times, tokens and IDs. They may have new fields.
 //
-// -update records the conversation of the next release. That of a release never changes: see docs/releases.md.
+// -update records the conversation of the next release. Released ones never change: see docs/releases.md.
 func TestConversations_OfEachRelease_GoAlike(t *testing.T) {
 	t.Parallel()
 	if *update {
