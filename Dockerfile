@@ -12,7 +12,7 @@ WORKDIR /src
 COPY . .
 # nomsgpack leaves a codec out of gin that sidelock does not use, 6 MB of it.
 ENV CGO_ENABLED=0 \
-    GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack '-ldflags=-s -w -X github.com/sidelock/sidelock/cli.stampedVersion=${VERSION} -X github.com/sidelock/sidelock/cli.stampedCommit=${COMMIT}'"
+    GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack '-ldflags=-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=${VERSION} -X github.com/sidelock/sidelock/internal/version.stampedCommit=${COMMIT}'"
 RUN ["go", "build", "-o", "/out/sidelock", "."]
 WORKDIR /data
 

@@ -2,7 +2,7 @@
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null)
-STAMP   := -X github.com/sidelock/sidelock/cli.stampedVersion=$(VERSION) -X github.com/sidelock/sidelock/cli.stampedCommit=$(COMMIT)
+STAMP   := -X github.com/sidelock/sidelock/internal/version.stampedVersion=$(VERSION) -X github.com/sidelock/sidelock/internal/version.stampedCommit=$(COMMIT)
 
 .PHONY: build help test check lint bench release clean
 
@@ -22,7 +22,7 @@ check: ## what CI runs
 lint: ## what a reader would say first
 	@test -z "$$(gofmt -l . | tee /dev/stderr)"
 	go vet ./...
-	go tool -modfile=tools/go.mod staticcheck ./...
+	go tool -modfile=tools/mod/go.mod staticcheck ./...
 
 bench: ## a group of three on this machine, under load; see bench/RESULTS.md
 	go run ./bench

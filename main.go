@@ -5,12 +5,15 @@ import (
 	"os"
 
 	"github.com/sidelock/sidelock/cli"
-	"github.com/sidelock/sidelock/internal/sidecar"
+	"github.com/sidelock/sidelock/internal/timerslack"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/server"
 )
 
 func main() {
-	allowSlack()
+	if len(os.Args) > 1 && os.Args[1] == "serve" {
+		timerslack.Raise()
+	}
 	os.Exit(cli.Main(os.Args[1:], os.Environ(), os.Stdout, os.Stderr,
-		cli.App{Serve: sidecar.Serve, Recover: raftnode.Recover}))
+		cli.App{Serve: server.Serve, Recover: raftnode.Recover}))
 }

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/sidelock/sidelock/cli/config"
 	"github.com/sidelock/sidelock/internal/discover"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // bindAddr reads an address to listen on: an IP address, `localhost` (127.0.0.1) or nothing (every

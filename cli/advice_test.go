@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // wantNot fails if one of the parts is in text.
@@ -112,7 +113,7 @@ func TestShow_NameOfAnElection_NeedsNoFlag(t *testing.T) {
 }
 
 func TestPathThatIsTooLongForASocketIsSaid(t *testing.T) {
-	long := "/" + strings.Repeat("x", maxSocketPath-len("/"+AdminSocket))
+	long := "/" + strings.Repeat("x", maxSocketPath-len("/"+config.AdminSocket))
 	cfg := mustServe(t, nil, "--data-dir", long)
 	mustContain(t, strings.Join(cfg.Warnings, "\n"), "is too long for a socket", "choose a shorter --data-dir")
 	if w := mustServe(t, nil, "--cluster-size", "1", "--data-dir", long[:len(long)-1]).Warnings; len(w) > 0 {

@@ -14,9 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sidelock/sidelock/cli/config"
 	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/internal/version"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/server/config"
 	"github.com/spf13/cobra"
 )
 
@@ -112,7 +113,7 @@ func newRoot(c *call) *cobra.Command {
 		Long: "A lock, lease and leader-election sidecar.\n" +
 			"Start one beside each copy of your application and curl it.",
 
-		Version:                    ReadVersion().Version,
+		Version:                    version.Get().Version,
 		Args:                       checkCommand,
 		RunE:                       func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		SuggestionsMinimumDistance: 2,

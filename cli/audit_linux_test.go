@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sidelock/sidelock/cli/config"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 func TestAuditLog_FileMoved_ContinuesInNewOne(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // defaultServer is the default of --server.
@@ -195,7 +196,7 @@ func (a *administration) adminClient(ctx context.Context, c *call) (*admin.Admin
 	if err != nil {
 		return nil, err
 	}
-	path, err := filepath.Abs(filepath.Join(dir, AdminSocket))
+	path, err := filepath.Abs(filepath.Join(dir, config.AdminSocket))
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/sidelock/sidelock/cli/doctor"
+	"github.com/sidelock/sidelock/internal/version"
 )
 
 // doctorCommand is `sidelock doctor`. It takes the settings of serve.
@@ -50,7 +51,7 @@ func (v *doctorCommand) examine(ctx context.Context, c *call, add func(doctor.Fi
 		return
 	}
 	configuration(doctor.OK, "node "+v.Node+", peers dial "+v.PeerAdvertise+", data in "+v.DataDir)
-	doctor.Examine(ctx, v.Serve, ReadVersion().Version, add)
+	doctor.Examine(ctx, v.Serve, version.Get().Version, add)
 }
 
 func printFinding(p *printer, f doctor.Finding) {

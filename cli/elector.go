@@ -10,8 +10,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sidelock/sidelock/cli/candidate"
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/candidate"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )

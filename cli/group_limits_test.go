@@ -3,11 +3,13 @@ package cli
 import (
 	"slices"
 	"testing"
+
+	"github.com/sidelock/sidelock/server/config"
 )
 
 func TestLimits_Given_ChangesThemAndPrintsAll(t *testing.T) {
 	s, dir := newFakeSidecar(t), t.TempDir()
-	s.onSocket(t, dir+"/"+AdminSocket)
+	s.onSocket(t, dir+"/"+config.AdminSocket)
 	answer := `{"max_leases":200000,"max_state_mib":32,"min_ttl_ms":1500}`
 	s.on("PUT /v1/cluster/limits", 200, answer)
 	// Variables of `serve` must not change the limits.

@@ -3,23 +3,19 @@ package cli
 import (
 	"time"
 
-	"github.com/sidelock/sidelock/internal/form"
+	"github.com/sidelock/sidelock/internal/bootstrap"
 )
 
 // The bounds of configuration values. Each is far above sensible use. A typing error then causes an
 // error message, and not a machine that hangs.
 const (
-	maxClusterSize  = form.MaxSize
+	maxClusterSize  = bootstrap.MaxSize
 	maxVoters       = 7 // more voters make every commit slower and add hardly any safety
 	maxSpares       = 10
 	maxDrainTimeout = time.Hour
 	maxSocketPath   = 103 // bytes; short enough for every system
 	maxSocketDir    = 89  // bytes; a socket is made in a directory beside its path, and has a longer one there
 )
-
-// AdminSocket is the name, in the data directory, of the socket on which a sidecar takes
-// administrators' calls.
-const AdminSocket = "admin.sock"
 
 // The bounds of `sidelock dev`.
 const (

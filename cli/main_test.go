@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/cli/config"
 	"github.com/sidelock/sidelock/client"
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/server/config"
+	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/spf13/cobra"
 )
 

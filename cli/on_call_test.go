@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/form"
+	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/store"
 	"go.yaml.in/yaml/v3"
 )
@@ -175,7 +175,7 @@ func unquoted(t *testing.T, literal *ast.BasicLit) string {
 func TestEveryWordWithWhichASidecarStopsHasItsRow(t *testing.T) {
 	text := section(t, "Why a sidecar stops")
 	found := 0
-	for _, dir := range []string{"..", "../raftnode", "../raftnode/internal/group", "../raftnode/internal/replica",
+	for _, dir := range []string{"..", "../raftnode", "../raftnode/internal/membership", "../raftnode/internal/replica",
 		"../internal/store"} {
 		for _, file := range sources(t, dir) {
 			ast.Inspect(file, func(n ast.Node) bool {
@@ -199,8 +199,8 @@ func TestEveryWordWithWhichASidecarStopsHasItsRow(t *testing.T) {
 		"a write that failed is never tried again":     &store.DiskError{File: "f", Err: syscall.ENOSPC},
 		"could not be read":                            &store.DiskError{File: "f", Read: true, Err: syscall.EIO},
 		"has not come back for 30s: the disk hangs":    &store.StallError{File: "f", What: "a write"},
-		"this node promised to found a group of":       &form.ConflictError{},
-		"its data directory has forgotten the promise": &form.ForgottenError{},
+		"this node promised to found a group of":       &bootstrap.ConflictError{},
+		"its data directory has forgotten the promise": &bootstrap.ForgottenError{},
 		"run the release of sidelock that wrote it":    &store.FormatError{File: "f"},
 	} {
 		if !strings.Contains(err.Error(), phrase) {

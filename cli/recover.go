@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/version"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
@@ -36,7 +37,7 @@ func (v *recoverCommand) Run(ctx context.Context, c *call) error {
 	if v.Yes {
 		signal.Ignore(syscall.SIGPIPE) // a reader such as head may leave before the recovery
 	}
-	done, err := c.app.Recover(dir, ReadVersion().Version, func(s raftnode.Survivor) error {
+	done, err := c.app.Recover(dir, version.Get().Version, func(s raftnode.Survivor) error {
 		c.printSurvivor(s)
 		switch {
 		case v.Show && s.Refusal != nil:

@@ -11,7 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/sidelock/sidelock/cli/config"
+	"github.com/sidelock/sidelock/internal/systemd"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // serveCommand is `sidelock serve`.
@@ -97,7 +98,7 @@ func (s *serveCommand) awaitNetwork(ctx context.Context, h host, log *slog.Logge
 		return true
 	}
 	log.Warn("waiting for the network", "reason", reason)
-	_ = NotifySystemd("STATUS=waiting for the network: " + reason.Error()) // the log has it too
+	_ = systemd.Notify("STATUS=waiting for the network: " + reason.Error()) // the log has it too
 	repeat(ctx, networkEvery, func() bool {
 		reason = s.missingAddress(h)
 		return reason == nil

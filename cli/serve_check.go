@@ -8,6 +8,7 @@ import (
 	"github.com/sidelock/sidelock/internal/discover"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/metrics"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // check derives the fields that the flags leave open, and checks the configuration. Its error has
@@ -48,7 +49,7 @@ func (s *serveCommand) checkDataDir(c *call) (err error) {
 	if s.DataDir, err = c.dataDir(s.DataDir); err != nil {
 		return err
 	}
-	if socket, err := filepath.Abs(filepath.Join(s.DataDir, AdminSocket)); err == nil && len(socket) > maxSocketPath {
+	if socket, err := filepath.Abs(filepath.Join(s.DataDir, config.AdminSocket)); err == nil && len(socket) > maxSocketPath {
 		s.Warnings = append(s.Warnings, "administrators' calls are not available here, because the path "+socket+
 			" is too long for a socket: choose a shorter --data-dir, or use an API key with admin")
 	}

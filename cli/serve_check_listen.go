@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/sidelock/sidelock/internal/discover"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // listener is an address that the configuration asks to listen on.
@@ -91,7 +92,7 @@ func (s *serveCommand) checkAPIFiles(c *call) error {
 			errs = append(errs, c.fault("api-socket", "%s is too long: a socket's path has at most %d bytes, its directory "+
 				"at most %d", s.APISocket, maxSocketPath, maxSocketDir))
 		}
-		if s.APISocket == filepath.Join(s.DataDir, AdminSocket) {
+		if s.APISocket == filepath.Join(s.DataDir, config.AdminSocket) {
 			errs = append(errs, c.fault("api-socket", "%s is where administrators' calls are taken: choose another",
 				s.APISocket))
 		}

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/cli/config"
 	"github.com/sidelock/sidelock/internal/discover"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 func TestServe_NoFlags_GroupOfOneOnLoopback(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // busyRole is set in the process that is busy, to the sidecar's address.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // central starts three sidecars with one port, and returns a client for a name that has their addresses.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // TestMain starts a sidecar for the examples, which stands where "" leads, and for the tests

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // pausedRole is set in the process that is paused, to the sidecar's address.

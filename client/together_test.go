@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 func TestLockAll_MinuteOver_EntersQueuesAgain(t *testing.T) {

@@ -1,5 +1,5 @@
 // Pays orders, writes a report on one of several machines, and sends mail from one of them.
-// Run: javac -d . ../clients/java/sidelock/Sidelock.java && java -cp . Shop.java pay|report|mail
+// Run: javac -d . ../sdk/java/sidelock/Sidelock.java && java -cp . Shop.java pay|report|mail
 import java.time.Duration;
 import java.time.LocalDate;
 import java.util.Map;

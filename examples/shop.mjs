@@ -1,5 +1,5 @@
 // Pays orders, writes a report on one of several machines, and sends mail from one of them.
-// Run: cp ../clients/javascript/sidelock.cjs . && node shop.mjs pay|report|mail
+// Run: cp ../sdk/javascript/sidelock.cjs . && node shop.mjs pay|report|mail
 import { setTimeout as sleep } from "node:timers/promises";
 import { Held, onLeading, withLock } from "./sidelock.cjs";
 

@@ -1,5 +1,5 @@
 # Pays orders, writes a report on one of several machines, and sends mail from one of them.
-# Run: PYTHONPATH=../clients/python python3 shop.py pay|report|mail
+# Run: PYTHONPATH=../sdk/python python3 shop.py pay|report|mail
 import datetime
 import sys
 import time

@@ -15,10 +15,10 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/keys"
-	"github.com/sidelock/sidelock/internal/apitest"
-	"github.com/sidelock/sidelock/internal/testca"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
+	"github.com/sidelock/sidelock/test/support/testca"
 )
 
 // safeBuffer takes a log from many goroutines.

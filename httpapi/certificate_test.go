@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/testca"
+	"github.com/sidelock/sidelock/test/support/testca"
 )
 
 func TestCertificateIsReplacedWhileConnectionsGoOn(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/apitest"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 func TestHoldsAreListedWithWhatIsInJeopardyFirst(t *testing.T) {

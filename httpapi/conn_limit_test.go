@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/apitest"
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // TestIdleConnectionsMakeRoom: an application that forgets its connections must not take the
@@ -263,7 +263,7 @@ func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 			}
 			return granted(c), nil
 		}
-		network := sim.New()
+		network := simnet.New()
 		defer network.Close()
 		l, err := network.Host("n1").Listen(":80")
 		if err != nil {
@@ -297,7 +297,7 @@ func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 func TestConnectionLimit_ManyConnect_EachHasTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const most = 3
-		network := sim.New()
+		network := simnet.New()
 		defer network.Close()
 		l, err := network.Host("n1").Listen(":80")
 		if err != nil {
@@ -331,7 +331,7 @@ func TestConnectionLimit_ManyConnect_EachHasTime(t *testing.T) {
 // accepted.
 func TestConnectionLimit_SeveralListeners_MakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := sim.New()
+		network := simnet.New()
 		defer network.Close()
 		busy := make(chan struct{})
 		s := httpapi.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-busy }), nil,

@@ -12,9 +12,9 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/openapicheck"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
 // fakeNode answers what a test tells it to. Left alone it grants everything.

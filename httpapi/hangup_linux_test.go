@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/testca"
+	"github.com/sidelock/sidelock/test/support/testca"
 	"golang.org/x/sys/unix"
 )
 

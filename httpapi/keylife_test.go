@@ -15,9 +15,9 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/keys"
-	"github.com/sidelock/sidelock/internal/apitest"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 // fileWithout is apitest.KeysFile without one of its keys.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/golden"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/golden"
 )
 
 // listed returns the calls that the index lists.

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/testca"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/testca"
 )
 
 // stuckWriter is a client that takes nothing large until it is cut off.

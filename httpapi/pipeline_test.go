@@ -20,10 +20,10 @@ import (
 	"weak"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/apitest"
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // pipelineClient sends lines and reads answers through one connection.
@@ -378,7 +378,7 @@ func TestPipeline_SidecarStops_AliveSaysSo(t *testing.T) {
 // TestPipeline_CallWaits_IsNeverSilentForLong: a load balancer would close the connection.
 func TestPipeline_CallWaits_IsNeverSilentForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := sim.New()
+		network := simnet.New()
 		defer network.Close()
 		l, err := network.Host("sidecar").Listen("sidecar:1")
 		if err != nil {

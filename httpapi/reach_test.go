@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/apitest"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 // named is a state in which these locks are held and have values, and elections of the same names led.

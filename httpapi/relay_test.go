@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // newAgent returns a node without a replica. dial connects it to its members.
@@ -111,9 +111,9 @@ func TestEvents_AgentWithoutMember_SaysWhatToDo(t *testing.T) {
 // inSimulation calls f with an agent that relays the events of a member over a simulated network,
 // in fake time.
 func inSimulation(t *testing.T, sub func() httpapi.Subscription,
-	f func(t *testing.T, agent *fakeNode, network *sim.Net)) {
+	f func(t *testing.T, agent *fakeNode, network *simnet.Net)) {
 	synctest.Test(t, func(t *testing.T) {
-		network := sim.New()
+		network := simnet.New()
 		defer network.Close()
 		l, err := network.Host("member").Listen("member:1")
 		if err != nil {
@@ -148,7 +148,7 @@ func TestEvents_StaleMember_EndsAgentsStream(t *testing.T) {
 		}
 		return s
 	}
-	inSimulation(t, sub, func(t *testing.T, agent *fakeNode, _ *sim.Net) {
+	inSimulation(t, sub, func(t *testing.T, agent *fakeNode, _ *simnet.Net) {
 		begun := time.Now()
 		w := getEvents(agent)
 		if took := time.Since(begun); took > 2*httpapi.EventsAliveEvery {
@@ -165,7 +165,7 @@ func TestEvents_StaleMember_EndsAgentsStream(t *testing.T) {
 // connection. The client resumes its stream then.
 func TestEvents_SilentMember_EndsAgentsStream(t *testing.T) {
 	sub := func() httpapi.Subscription { return fakeSub{make(chan raftnode.Delivery)} } // nothing but signs of life
-	inSimulation(t, sub, func(t *testing.T, agent *fakeNode, network *sim.Net) {
+	inSimulation(t, sub, func(t *testing.T, agent *fakeNode, network *simnet.Net) {
 		time.AfterFunc(time.Minute, func() { network.Partition("agent", "member") })
 		begun := time.Now()
 		w := getEvents(agent)

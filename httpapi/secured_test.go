@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/apitest"
-	"github.com/sidelock/sidelock/internal/testca"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
+	"github.com/sidelock/sidelock/test/support/testca"
 )
 
 // secureServer serves an API over TLS.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/apitest"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 func TestTogether_Names_AreSortedAndAnswered(t *testing.T) {

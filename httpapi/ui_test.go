@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/internal/apitest"
+	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 func TestPageAndItsFilesAreOpenAndConfined(t *testing.T) {

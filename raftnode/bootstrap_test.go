@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // Raft's first term and its first entry are two writes; a power cut may come between them.
@@ -70,7 +70,7 @@ func TestFounding_WentBackBeforeFirstLeader_Serves(t *testing.T) {
 
 // openAlone opens a node that founds a group of one.
 func openAlone(t *testing.T, root string) *Node {
-	net := sim.New()
+	net := simnet.New()
 	t.Cleanup(net.Close)
 	n, err := Open(Config{DataDir: root, Name: "n1", PeerAddr: "n1:1", Advertise: "n1:1", ClusterSize: 1, Voters: 1},
 		Deps{Logger: (&world{t: t}).logger(), Recorder: noRecorder{}, Clock: fakeClock{}, Network: net.Host("n1"),

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/cli/candidate"
 	sidelock "github.com/sidelock/sidelock/client"
-	"github.com/sidelock/sidelock/internal/candidate"
 )
 
 // stand makes a candidate whose program runs on a machine of its own and uses the sidecar of h.

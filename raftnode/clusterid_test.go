@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/relation"
+	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
 // agentOfALostGroup tests what becomes of an agent with a hold, beside another agent. loseGroup is what
@@ -77,7 +77,7 @@ func TestAnAgentTurnsToItsRecoveredGroup(t *testing.T) {
 		for _, h := range members {
 			h.crash()
 		}
-		w.sleep(relation.Patience) // a recovery takes a person longer
+		w.sleep(splitbrain.Patience) // a recovery takes a person longer
 		members[0].recover()
 		members[0].start()
 	})

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // TestDamagedSnapshotEndsTheNodeWithItsName (P19): it is found when the state is loaded, and
@@ -71,7 +71,7 @@ func endOf(t *testing.T, file string) (index int) {
 // mustFail starts a node that cannot: it is refused, or ends, with words.
 func mustFail(t *testing.T, dir, words string) {
 	t.Helper()
-	net := sim.New()
+	net := simnet.New()
 	defer net.Close()
 	said := make(chan error, 1)
 	n, err := Open(Config{DataDir: dir, Name: "n1", PeerAddr: "n1:1", Advertise: "n1:1", ClusterSize: 1, Voters: 1},

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // expiredAt is when the first replica applied the expiry of a lease, in real time.
@@ -292,7 +292,7 @@ func TestQuery_LeaderDiskStalls_ExpiryIsNotTooLate(t *testing.T) {
 	}, func(w *world) {
 		w.deps = func(d *Deps) {
 			next := &atomic.Bool{}
-			slow[d.Network.(*sim.Host).Name()], d.Recorder = next, stalling{next: next}
+			slow[d.Network.(*simnet.Host).Name()], d.Recorder = next, stalling{next: next}
 		}
 	})
 }

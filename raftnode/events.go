@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/events"
-	"github.com/sidelock/sidelock/raftnode/internal/group"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -53,7 +53,7 @@ func (n *Node) awaitPosition(ctx context.Context, id EventID) error {
 	if err != nil || (EventID{Index: a.Index + 1}).Before(id) {
 		return err
 	}
-	if group.Poll(ctx, func() bool { return !n.feed.Head().Before(id) }) != nil {
+	if membership.Poll(ctx, func() bool { return !n.feed.Head().Before(id) }) != nil {
 		return &Error{Code: NotReady, Detail: "this replica has not reached the event after which the stream is to " +
 			"continue; ask another sidecar, or again shortly"}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/sidelock/sidelock/internal/peer/trust"
+	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/metrics"
 	"github.com/sidelock/sidelock/raftnode"
@@ -29,7 +29,7 @@ func ExampleOpen() {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	log := slog.New(slog.DiscardHandler)
-	security, err := trust.FromSecret(ctx, secret, log)
+	security, err := mtls.FromSecret(ctx, secret, log)
 	if err != nil {
 		panic(err)
 	}

@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // Outside is the part of a search that package raftnode_test provides: the HTTP API of each
@@ -22,7 +22,7 @@ var Outside struct {
 
 // Storm is what the programs of a search know of a storm.
 type Storm struct {
-	Net      *sim.Net
+	Net      *simnet.Net
 	Sidecars []StormSidecar
 	Until    time.Time
 	Rand     *rand.Rand // for the caller's goroutine

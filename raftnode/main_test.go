@@ -5,7 +5,7 @@ import (
 	"runtime/debug"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // TestMain has the garbage collector run seldom. Groups in fake time are small, and it took a

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/group"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
@@ -307,7 +307,7 @@ func TestARemovedMemberGoesOnAsAnAgentAndComesBack(t *testing.T) {
 			out.Code != lease.OK {
 			t.Errorf("%+v, %v", out, err)
 		}
-		w.sleep(group.RemoveAfter + time.Minute) // so long that it would have been given up, were it a member
+		w.sleep(membership.RemoveAfter + time.Minute) // so long that it would have been given up, were it a member
 		agent.stop()
 		last := w.roles()[h.name]
 		w.eventually(2*time.Minute, "it is a voter again", func() bool {

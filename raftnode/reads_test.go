@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/link"
+	"github.com/sidelock/sidelock/raftnode/internal/forward"
 )
 
 // slow is a timing with a leader lease so long that a deposed leader believes in itself for a
@@ -145,7 +145,7 @@ func TestLocalReadsAreLabelledAndNeverGoBackwards(t *testing.T) {
 				if err != nil {
 					t.Errorf("%s: %v", h.name, err)
 				}
-				if info.Staleness > link.CalmPingEvery+200*time.Millisecond {
+				if info.Staleness > forward.CalmPingEvery+200*time.Millisecond {
 					t.Errorf("%s says it is %v old though all is well", h.name, info.Staleness)
 				}
 			}

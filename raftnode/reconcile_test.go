@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/group"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // The Raft leader knows the health of members from some time ago. These tests let a voter die while
@@ -120,7 +120,7 @@ func TestReconcile_SpareVanishesWhileLeaderStalls_IsNotPromoted(t *testing.T) {
 			w.timing = LAN
 			w.deps = func(d *Deps) {
 				next := &atomic.Bool{}
-				slow[d.Network.(*sim.Host).Name()], d.Recorder = next, stalling{next: next}
+				slow[d.Network.(*simnet.Host).Name()], d.Recorder = next, stalling{next: next}
 			}
 		})
 	})
@@ -247,7 +247,7 @@ func TestRemoveMember_SlowNetwork_Succeeds(t *testing.T) {
 func TestReconcile_SpareVanished_AnotherIsPromoted(t *testing.T) {
 	inFakeTime(t, 5, func(w *world) {
 		w.settled(20*time.Second, 3, 2, 0)
-		w.sleep(2 * group.StableFor)
+		w.sleep(2 * membership.StableFor)
 		var gone *host
 		for _, h := range w.hosts { // the rule prefers the lowest ID
 			if w.roles()[h.name] == Spare && (gone == nil || h.up().raftID() < gone.up().raftID()) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // search is one random history of a group.
@@ -73,7 +73,7 @@ const (
 
 func newSearch(t *testing.T, root string, seed uint64, sum *summary) *search {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	w := &world{t: t, net: sim.New(), root: root, timing: []Timing{Fast, LAN}[rng.IntN(2)], ledger: newLedger(t)}
+	w := &world{t: t, net: simnet.New(), root: root, timing: []Timing{Fast, LAN}[rng.IntN(2)], ledger: newLedger(t)}
 	spares := []int{0, 1, 1}[rng.IntN(3)]
 	if *searchPlay != "" {
 		spares = 0 // a spare would replace the member that some scenes need

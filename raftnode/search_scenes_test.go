@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/group"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
@@ -72,7 +72,7 @@ func (s *search) inOrder(limit time.Duration) bool {
 			all = all && alive[one.ID]
 		}
 		if all {
-			time.Sleep(2 * group.StableFor) // or a spare does not count as caught up
+			time.Sleep(2 * membership.StableFor) // or a spare does not count as caught up
 			return true
 		}
 	}

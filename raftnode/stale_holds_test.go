@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/link"
+	"github.com/sidelock/sidelock/raftnode/internal/forward"
 )
 
 // The group remembers more of the follower than the follower itself, as after its machine was
@@ -53,13 +53,13 @@ func TestPing_MemberWithHold_IsFrequent(t *testing.T) {
 			return pings
 		}
 		if n := count(); n > 8 {
-			t.Errorf("%d pings in 5 s without a hold, want one every %s", n, link.CalmPingEvery)
+			t.Errorf("%d pings in 5 s without a hold, want one every %s", n, forward.CalmPingEvery)
 		}
 		hold := w.mustBegin(f, lockCommand("a", "held", time.Hour, 1), 0)
 		defer hold.End(hungUpHolding)
-		w.sleep(link.CalmPingEvery)
+		w.sleep(forward.CalmPingEvery)
 		if n := count(); n < 19 {
-			t.Errorf("%d pings in 5 s with a hold, want one every %s", n, link.PingEvery)
+			t.Errorf("%d pings in 5 s with a hold, want one every %s", n, forward.PingEvery)
 		}
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/raftnode/internal/group"
-	"github.com/sidelock/sidelock/raftnode/internal/relation"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
+	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
 // another returns a world without hosts on the same network.
@@ -107,7 +107,7 @@ func TestRecover_UsedCopyMeetsHealthyGroup_CopyEnds(t *testing.T) {
 		defer stray.stop()
 		original.stop()
 		w.net.HealAll()
-		w.sleep(group.SearchEvery + time.Second)
+		w.sleep(membership.SearchEvery + time.Second)
 		original.start()
 		select {
 		case err := <-stray.fatals:
@@ -139,7 +139,7 @@ func TestRecover_UsedCopyMeetsGroupInElection_GroupGoesOn(t *testing.T) {
 		w.meetTestMachine()
 		stray := w.usedCopyOf(w.leader())
 		defer stray.stop()
-		w.sleep(2 * relation.Patience)
+		w.sleep(2 * splitbrain.Patience)
 		starts := w.follower()
 		for _, h := range w.hosts {
 			w.isolate(h)

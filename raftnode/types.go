@@ -6,9 +6,9 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/events"
-	"github.com/sidelock/sidelock/raftnode/internal/group"
 	"github.com/sidelock/sidelock/raftnode/internal/health"
 	"github.com/sidelock/sidelock/raftnode/internal/locks"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 	"github.com/sidelock/sidelock/raftnode/internal/recovery"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
@@ -73,10 +73,10 @@ const (
 	OutcomeUnknown = replica.OutcomeUnknown
 
 	// The errors of Node.RemoveMember, beside *Error.
-	ErrNoSuchMember = group.ErrNoSuchMember
-	ErrIsAgent      = group.ErrIsAgent
-	ErrLastVoter    = group.ErrLastVoter
-	ErrNoMajority   = group.ErrNoMajority
+	ErrNoSuchMember = membership.ErrNoSuchMember
+	ErrIsAgent      = membership.ErrIsAgent
+	ErrLastVoter    = membership.ErrLastVoter
+	ErrNoMajority   = membership.ErrNoMajority
 )
 
 var (

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/sim"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 var (
@@ -34,7 +34,7 @@ const lostByChange = 500 * time.Millisecond
 // each.
 type world struct {
 	t      *testing.T
-	net    *sim.Net
+	net    *simnet.Net
 	root   string // of the data directories
 	timing Timing
 	tune   func(*raft.Config)
@@ -97,7 +97,7 @@ func inRealTime(t *testing.T, size int, f func(*world), options ...func(*world))
 }
 
 func inWorld(t *testing.T, root string, size int, f func(*world), options []func(*world)) {
-	w := &world{t: t, net: sim.New(), root: root, timing: Fast, ledger: newLedger(t)}
+	w := &world{t: t, net: simnet.New(), root: root, timing: Fast, ledger: newLedger(t)}
 	for _, o := range options {
 		o(w)
 	}

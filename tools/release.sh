@@ -14,7 +14,7 @@ targets=("$@")
 # Settings of this machine that would change the files.
 export LC_ALL=C CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack"
 unset TAR_OPTIONS GZIP
-stamp="-s -w -X github.com/sidelock/sidelock/cli.stampedVersion=$VERSION -X github.com/sidelock/sidelock/cli.stampedCommit=$COMMIT"
+stamp="-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=$VERSION -X github.com/sidelock/sidelock/internal/version.stampedCommit=$COMMIT"
 when=$(git log -1 --format=%ct 2>/dev/null || echo 0) # the time of all files
 number=${VERSION#v}
 
@@ -37,7 +37,7 @@ image() {
 
 rm -rf dist
 mkdir -p dist/beside
-SOURCE_DATE_EPOCH=$when TZ=UTC go run ./internal/manual dist/beside "$VERSION"
+SOURCE_DATE_EPOCH=$when TZ=UTC go run ./tools/manpages dist/beside "$VERSION"
 cp README.md CHANGELOG.md LICENSE THIRD_PARTY_NOTICES dist/beside/
 
 for target in "${targets[@]}"; do
@@ -53,6 +53,6 @@ for target in "${targets[@]}"; do
   rm -r "dist/$name"
 done
 
-go tool -modfile=tools/go.mod cyclonedx-gomod app -json -std -licenses=false -noserial -notimestamp -output "dist/sidelock_$number.cdx.json" -main . .
+go tool -modfile=tools/mod/go.mod cyclonedx-gomod app -json -std -licenses=false -noserial -notimestamp -output "dist/sidelock_$number.cdx.json" -main . .
 rm -r dist/beside
 (cd dist && sha256sum -- * >SHA256SUMS)

@@ -10,9 +10,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/sidelock/sidelock/cli/config"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // Verdict says how bad a finding is.

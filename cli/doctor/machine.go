@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sidelock/sidelock/cli/openfiles"
 	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/server/fdlimit"
 )
 
 const (
@@ -126,14 +126,14 @@ func measureFsync(dir string) (time.Duration, error) {
 // limit than this process.
 func (d *examination) openFiles(context.Context) {
 	const raise = "raise it: LimitNOFILE= in a systemd unit, --ulimit nofile= for a container, ulimit -Hn in a shell"
-	limit := openfiles.Limit()
-	switch clients := openfiles.Divide(limit).Clients; {
+	limit := fdlimit.Limit()
+	switch clients := fdlimit.Divide(limit).Clients; {
 	case limit == 0:
 		d.ok(OpenFiles, "", "open files are not limited")
-	case limit < openfiles.Least:
+	case limit < fdlimit.Least:
 		d.fail(OpenFiles, "", raise, "a process started from here may open %d files, and a sidecar needs %d", limit,
-			openfiles.Least)
-	case limit < openfiles.Enough:
+			fdlimit.Least)
+	case limit < fdlimit.Enough:
 		d.warn(OpenFiles, raise, "a process started from here may open %d files: enough for %d connections of clients",
 			limit, clients)
 	default:

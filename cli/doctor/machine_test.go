@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/cli/config"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // findings are what came of an examination.

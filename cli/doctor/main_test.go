@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // TestMain builds the program for the tests with real sidecars.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/doctor"
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 func TestDoctor_CopyOfDirectory_ReportsTwin(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/discover"
-	"github.com/sidelock/sidelock/internal/form"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/raftnode"
@@ -55,7 +55,7 @@ func (d *examination) peers(ctx context.Context) {
 	for i, addr := range found {
 		wg.Go(func() {
 			began := time.Now()
-			a := probe.Send(ctx, port, addr, form.Status{})
+			a := probe.Send(ctx, port, addr, bootstrap.Status{})
 			took := time.Since(began)
 			reports[i] = func() { d.reportPeer(a, took) }
 			mu.Lock()
@@ -68,7 +68,7 @@ func (d *examination) peers(ctx context.Context) {
 	for _, report := range reports {
 		report()
 	}
-	if why := form.SilentFamily(answers); why != "" {
+	if why := bootstrap.SilentFamily(answers); why != "" {
 		d.fail(Join, "", "", "%s", why)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"syscall"
 
-	"github.com/sidelock/sidelock/cli/config"
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // ports checks that the addresses to listen on are free. If a sidecar runs on the data directory,

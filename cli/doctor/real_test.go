@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/doctor"
-	"github.com/sidelock/sidelock/internal/chaos"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // diagnosis is what `sidelock doctor` says.

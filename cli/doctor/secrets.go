@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/internal/peer/trust"
+	"github.com/sidelock/sidelock/internal/peer/mtls"
 )
 
 // peerTrust reads the secret or the certificates of the peer port as a sidecar does.
@@ -69,7 +69,7 @@ func (d *examination) expiry(c Check, file string, end time.Time) {
 	switch left := time.Until(end); {
 	case left < 0:
 		d.fail(c, "", replace, "%s has a certificate that expired at %s", file, date)
-	case left < trust.ExpiryWarning:
+	case left < mtls.ExpiryWarning:
 		d.warn(c, replace, "%s has a certificate that expires soon, at %s", file, date)
 	default:
 		d.ok(c, "", "%s has a certificate that is valid until %s", file, date)
@@ -77,7 +77,7 @@ func (d *examination) expiry(c Check, file string, end time.Time) {
 }
 
 func (d *examination) readableByAll(c Check, files ...string) {
-	for _, file := range trust.ReadableByAll(files...) {
+	for _, file := range mtls.ReadableByAll(files...) {
 		d.warn(c, "chmod 600 "+file, "every user may read %s", file)
 	}
 }

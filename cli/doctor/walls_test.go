@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/cli/doctor"
-	"github.com/sidelock/sidelock/internal/chaos"
-	"github.com/sidelock/sidelock/internal/testca"
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testca"
 )
 
 // certificates are files of an authority and what it has signed for a node.

@@ -11,13 +11,13 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
-	"github.com/sidelock/sidelock/internal/scripted"
+	"github.com/sidelock/sidelock/test/support/fakesidecar"
 )
 
 var background = context.Background()
 
 // asked runs f while the sidecar gives one answer, and returns the request.
-func asked[T any](t *testing.T, s *scripted.Sidecar, what, answer string, f func() (T, error)) (T, *scripted.Call) {
+func asked[T any](t *testing.T, s *fakesidecar.Sidecar, what, answer string, f func() (T, error)) (T, *fakesidecar.Call) {
 	t.Helper()
 	done := make(chan struct{})
 	var got T
@@ -40,7 +40,7 @@ func wantEqual(t *testing.T, got, want any) {
 }
 
 func TestGetLock_Local_SaysHowOldItIs(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got, c := asked(t, s, "GET /v1/locks/deploy",
 			`{"name":"deploy","state":"held","limit":null,"holders":[{"owner":"web-1","token":41,"held_ms":8200}],"index":913}`,
 			func() (*api.Lock, error) { return New(s.Client()).Local().GetLock(background, "deploy") })
@@ -55,7 +55,7 @@ func TestGetLock_Local_SaysHowOldItIs(t *testing.T) {
 }
 
 func TestLocks_ManyPages_YieldsAll(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		names := make(chan string)
 		locks := New(s.Client()).Local().Locks(background, ListOptions{Prefix: "a", After: "a0"})
 		list := func() {
@@ -98,7 +98,7 @@ func TestLocks_ManyPages_YieldsAll(t *testing.T) {
 }
 
 func TestElections_Refused_EndWithError(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		done := make(chan int)
 		go func() {
 			n := 0
@@ -117,7 +117,7 @@ func TestElections_Refused_EndWithError(t *testing.T) {
 }
 
 func TestForceRelease_TokenAndReason_AreSent(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got, c := asked(t, s, "DELETE /v1/locks/nightly/holders/17",
 			`{"name":"nightly","state":"forced","owner":"web-0","token":17,"free_in_ms":8000}`,
 			func() (*api.Forced, error) {
@@ -132,7 +132,7 @@ func TestForceRelease_TokenAndReason_AreSent(t *testing.T) {
 }
 
 func TestGetJSON_AnyPath_ReturnsAnswerUnchanged(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got, _ := asked(t, s, "GET /v1/leases/x", `{"a": 1}`, func() (json.RawMessage, error) {
 			return New(s.Client()).GetJSON(background, "/v1/leases/x", nil)
 		})
@@ -143,7 +143,7 @@ func TestGetJSON_AnyPath_ReturnsAnswerUnchanged(t *testing.T) {
 }
 
 func TestChangeLimits_SomeGiven_SendsThese(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		_, c := asked(t, s, "PUT /v1/cluster/limits", `{"max_leases":5,"max_state_mib":9,"min_ttl_ms":1000}`, func() (*api.Limits, error) {
 			return New(s.Client()).ChangeLimits(background, api.Limits{MaxLeases: 5, MinTTL: 1000})
 		})
@@ -154,7 +154,7 @@ func TestChangeLimits_SomeGiven_SendsThese(t *testing.T) {
 }
 
 func TestRemoveMember_Unanswered_IsRepeated(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		type result struct {
 			removed *api.Removed
 			err     error

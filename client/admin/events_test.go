@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/client"
-	"github.com/sidelock/sidelock/internal/scripted"
+	"github.com/sidelock/sidelock/test/support/fakesidecar"
 )
 
 // followed runs Events and notes what it yields.
@@ -36,7 +36,7 @@ const (
 )
 
 func TestEvents_StreamBreaks_ContinuesWhereItBroke(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		seen, stop := followed(s.Client(), EventsOptions{Kind: client.KindLock, Prefix: "n", After: "3.0"})
 		c := s.Next(events)
 		if v := c.Values; v.Get("kind") != "lock" || v.Get("prefix") != "n" || v.Get("after") != "3.0" {
@@ -78,7 +78,7 @@ func TestEvents_StreamBreaks_ContinuesWhereItBroke(t *testing.T) {
 }
 
 func TestEvents_Line_IsKeptAsItCame(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got := make(chan Event, 1)
 		go func() {
 			for e := range New(s.Client()).Events(background, EventsOptions{}) {
@@ -99,7 +99,7 @@ func TestEvents_Line_IsKeptAsItCame(t *testing.T) {
 }
 
 func TestEvents_Silence_OpensAnotherStream(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		_, stop := followed(s.Client(), EventsOptions{})
 		defer stop()
 		began := time.Now()
@@ -114,7 +114,7 @@ func TestEvents_Silence_OpensAnotherStream(t *testing.T) {
 }
 
 func TestEvents_OutageAtFirst_GoesOn(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		s.Down.Store(true)
 		seen, stop := followed(s.Client(), EventsOptions{})
 		time.Sleep(5 * time.Minute)
@@ -128,10 +128,10 @@ func TestEvents_OutageAtFirst_GoesOn(t *testing.T) {
 }
 
 func TestEvents_Refused_EndWithError(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
-		for want, refuse := range map[error]func(*scripted.Call){
-			client.ErrInvalid:     func(c *scripted.Call) { c.Refuse(400, "invalid_request") },
-			client.ErrNotSidelock: func(c *scripted.Call) { c.Answer(200, "<html>") },
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
+		for want, refuse := range map[error]func(*fakesidecar.Call){
+			client.ErrInvalid:     func(c *fakesidecar.Call) { c.Refuse(400, "invalid_request") },
+			client.ErrNotSidelock: func(c *fakesidecar.Call) { c.Answer(200, "<html>") },
 		} {
 			got, done := []error{}, make(chan struct{})
 			go func() {

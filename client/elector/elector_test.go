@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/client"
-	"github.com/sidelock/sidelock/internal/scripted"
+	"github.com/sidelock/sidelock/test/support/fakesidecar"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 
 var background = context.Background()
 
-func start(t *testing.T, s *scripted.Sidecar, o client.HoldOptions) *Elector {
+func start(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
 	t.Helper()
 	e, err := Start(s.Client(), "scheduler", "10.0.0.1:80", o)
 	if err != nil {
@@ -28,7 +28,7 @@ func start(t *testing.T, s *scripted.Sidecar, o client.HoldOptions) *Elector {
 }
 
 // elected returns an Elector that leads.
-func elected(t *testing.T, s *scripted.Sidecar, o client.HoldOptions) *Elector {
+func elected(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
 	t.Helper()
 	e := start(t, s, o)
 	asked := s.Next(campaign)
@@ -43,7 +43,7 @@ func elected(t *testing.T, s *scripted.Sidecar, o client.HoldOptions) *Elector {
 }
 
 // end releases an Elector that a test is done with.
-func end(t *testing.T, s *scripted.Sidecar, e *Elector) {
+func end(t *testing.T, s *fakesidecar.Sidecar, e *Elector) {
 	t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- e.Release(background) }()
@@ -57,7 +57,7 @@ func end(t *testing.T, s *scripted.Sidecar, e *Elector) {
 }
 
 func TestElector_SidecarGone_LeadsUntilGrace(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := elected(t, s, client.HoldOptions{Grace: 2 * time.Second})
 		s.Down.Store(true)
 		time.Sleep(13*time.Second - time.Millisecond)
@@ -73,7 +73,7 @@ func TestElector_SidecarGone_LeadsUntilGrace(t *testing.T) {
 }
 
 func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := elected(t, s, client.HoldOptions{Grace: 2 * time.Second})
 		s.Next(renewal).Refuse(410, "lease_ended", `"reason":"forced"`)
 		lost := time.Now()
@@ -92,7 +92,7 @@ func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 }
 
 func TestElector_Refused_SaysWhyAndRetries(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := start(t, s, client.HoldOptions{})
 		s.Next(campaign).Refuse(403, "forbidden")
 		again := s.Next(campaign)
@@ -108,7 +108,7 @@ func TestElector_Refused_SaysWhyAndRetries(t *testing.T) {
 }
 
 func TestElector_ReleasedInQueue_LeavesIt(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := start(t, s, client.HoldOptions{})
 		s.Next(campaign).Standby()
 		waits := s.Next(renewal)
@@ -120,7 +120,7 @@ func TestElector_ReleasedInQueue_LeavesIt(t *testing.T) {
 }
 
 func TestElector_LeadershipReleased_CampaignsAgain(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := elected(t, s, client.HoldOptions{})
 		l, err := e.Leadership()
 		if err != nil {

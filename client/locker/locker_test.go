@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/client"
-	"github.com/sidelock/sidelock/internal/scripted"
+	"github.com/sidelock/sidelock/test/support/fakesidecar"
 )
 
 const (
@@ -36,7 +36,7 @@ func renewing(l *Locker) <-chan error {
 }
 
 // locked returns a Locker that has the lock a.
-func locked(t *testing.T, s *scripted.Sidecar) *Locker {
+func locked(t *testing.T, s *fakesidecar.Sidecar) *Locker {
 	t.Helper()
 	l := New(s.Client(), "certs.", client.LockOptions{})
 	done := locking(l)
@@ -48,17 +48,17 @@ func locked(t *testing.T, s *scripted.Sidecar) *Locker {
 }
 
 // unlocked unlocks, and returns the error.
-func unlocked(s *scripted.Sidecar, l *Locker) error {
+func unlocked(s *fakesidecar.Sidecar, l *Locker) error {
 	done := result(func() error { return l.Unlock(background, "a") })
 	s.Next(release).Released()
 	return <-done
 }
 
 // lose has the sidecar say that the lock has expired.
-func lose(s *scripted.Sidecar) { s.Next(renewal).Refuse(410, "lease_ended", `"reason":"expired"`) }
+func lose(s *fakesidecar.Sidecar) { s.Next(renewal).Refuse(410, "lease_ended", `"reason":"expired"`) }
 
 func TestLocker_NameTaken_SecondCallWaits(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		l := locked(t, s)
 		if got, err := l.TryLock(background, "a"); got || err != nil {
 			t.Errorf("TryLock: %v, %v", got, err)
@@ -84,7 +84,7 @@ func TestLocker_NameTaken_SecondCallWaits(t *testing.T) {
 }
 
 func TestLocker_HeldByOthers_TryLockReturnsFalse(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		l := New(s.Client(), "certs.", client.LockOptions{})
 		for code, want := range map[string]error{"lock_held": nil, "forbidden": client.ErrForbidden} {
 			done := result(func() error {
@@ -109,7 +109,7 @@ func TestLocker_HeldByOthers_TryLockReturnsFalse(t *testing.T) {
 }
 
 func TestLocker_LockLost_UnlockSaysSo(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		l := locked(t, s)
 		lose(s)
 		if err := l.Unlock(background, "a"); !errors.Is(err, client.ErrLost) {
@@ -123,7 +123,7 @@ func TestLocker_LockLost_UnlockSaysSo(t *testing.T) {
 }
 
 func TestLocker_RenewLockLease_TakesLostLockAgain(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		if err := New(s.Client(), "certs.", client.LockOptions{}).RenewLockLease(background, "a", 0); !errors.Is(err, client.ErrLost) {
 			t.Errorf("before Lock: %v", err)
 		}
@@ -149,7 +149,7 @@ func TestLocker_RenewLockLease_TakesLostLockAgain(t *testing.T) {
 }
 
 func TestLocker_UnlockWhileRenewing_LockIsFree(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		l := locked(t, s)
 		lose(s)
 		renewed := renewing(l)
@@ -166,7 +166,7 @@ func TestLocker_UnlockWhileRenewing_LockIsFree(t *testing.T) {
 }
 
 func TestLocker_ConcurrentRenewals_ShareOneLock(t *testing.T) {
-	scripted.Run(t, func(t *testing.T, s *scripted.Sidecar) {
+	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		l := locked(t, s)
 		lose(s)
 		first := renewing(l)

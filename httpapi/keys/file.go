@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer/trust"
+	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/lease"
 	"go.yaml.in/yaml/v3"
 )
@@ -127,7 +127,7 @@ func (e *entry) digest() (sum [sha256.Size]byte, err error) {
 		return sum, fmt.Errorf("`key` must be %d to %d of A-Z a-z 0-9 . _ ~ + / - (= at its end), drawn at random: "+
 			"take one from `openssl rand -hex 32`", MinKeyBytes, MaxKeyBytes)
 	}
-	if fault := trust.Weakness(e.Key); fault != "" {
+	if fault := mtls.Weakness(e.Key); fault != "" {
 		return sum, fmt.Errorf("`key` %s: take one from `openssl rand -hex 32`", fault)
 	}
 	return sha256.Sum256([]byte(e.Key)), nil

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer/trust"
+	"github.com/sidelock/sidelock/internal/peer/mtls"
 )
 
 // Ring is the set of keys that are in effect. The zero value has none. It is safe for concurrent
@@ -71,12 +71,12 @@ func (k *Key) live() {
 	}
 }
 
-// ExpireSoon names the keys that expire within trust.ExpiryWarning, with their dates. It returns "" if there are
+// ExpireSoon names the keys that expire within mtls.ExpiryWarning, with their dates. It returns "" if there are
 // none. A nil Ring has none.
 func (r *Ring) ExpireSoon(now time.Time) string {
 	var soon []string
 	for _, k := range r.all() {
-		if left := k.Expires.Sub(now); left > 0 && left < trust.ExpiryWarning {
+		if left := k.Expires.Sub(now); left > 0 && left < mtls.ExpiryWarning {
 			soon = append(soon, k.Name+" on "+k.Expires.UTC().Format(time.DateOnly))
 		}
 	}

@@ -2,7 +2,7 @@
 // each call.
 //
 // It returns addresses and does not know which nodes answer there. The forming agreement
-// (internal/form) and the hello of the peer port check that. But discover must never hide that an
+// (internal/bootstrap) and the hello of the peer port check that. But discover must never hide that an
 // answer is incomplete: two halves of a set of nodes could then form two groups. So these rules
 // apply:
 //

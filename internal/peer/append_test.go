@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 func TestAppendEntries_LargeRequest_SentInParts(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		a.trans.Bind(&view{state: raft.Leader, term: 4})
 		last, requests := uint64(9), 0
@@ -47,7 +47,7 @@ func TestAppendEntries_LargeRequest_SentInParts(t *testing.T) {
 // a new leader. So a request can follow an entry of the old log with one of the new log. A follower
 // that has the old entry would keep it below the new one, and later apply it.
 func TestAppendEntries_LogReplacedWhileRead_IsNotSent(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		old, f, next := newNode("n1"), newNode("n2"), newNode("n3")
 		var conf raft.Configuration
 		for _, nd := range []*node{old, f, next} {
@@ -85,7 +85,7 @@ func TestAppendEntries_LogReplacedWhileRead_IsNotSent(t *testing.T) {
 
 // Guard 10: raft's term can be in memory only.
 func TestRaftConnection_NothingIsSentBeforeTheTermIsStored(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		const write = 300 * time.Millisecond
 		slow := func() error { time.Sleep(write); return nil }
 		for _, c := range []struct {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // small and large are entries that pass a link made by narrow, and do not.
@@ -31,7 +31,7 @@ func (g *group) keepsTerm(l *node, length time.Duration) {
 }
 
 func TestCommitWatch_LeadersLinksLoseLargeEntries_AnotherVoterLeads(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		for _, o := range g.others(l) {
@@ -52,7 +52,7 @@ func TestCommitWatch_LeadersLinksLoseLargeEntries_AnotherVoterLeads(t *testing.T
 
 // After an election, the next leader lacks the large entry.
 func TestCommitWatch_AllLinksLoseLargeEntries_SmallOnesAreCommitted(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		for _, a := range g.nodes {
@@ -67,7 +67,7 @@ func TestCommitWatch_AllLinksLoseLargeEntries_SmallOnesAreCommitted(t *testing.T
 
 // With one voter dead, no other could win against the leader's log.
 func TestCommitWatch_NoOtherCanLead_LeaderStays(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		term, o := l.raft.CurrentTerm(), g.others(l)
@@ -83,7 +83,7 @@ func TestCommitWatch_NoOtherCanLead_LeaderStays(t *testing.T) {
 }
 
 func TestCommitWatch_LargeEntryOnSlowLinks_LeaderStays(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		for _, o := range g.others(l) {

@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // A probe is answered by any group, so it must not hide that the peer refuses all else.
 func TestPortFault_ProbeSucceedsAfterRefusal_KeepsRefusal(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a := openPort(t, n, "a", nil)
 		b := openPort(t, n, "b", func(_ *Config, id *Identity) { id.ClusterID = "c2" })
 		a.Book().Learn("id-b", Entry{Address: "b:5626"})

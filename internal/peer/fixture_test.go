@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // synced is the part of a Store whose entries are durable at once.
@@ -146,7 +146,7 @@ const (
 )
 
 // open starts the node's port and transport.
-func (nd *node) open(t *testing.T, n *sim.Net) {
+func (nd *node) open(t *testing.T, n *simnet.Net) {
 	t.Helper()
 	nd.port = openPort(t, n, nd.host, nil)
 	for _, h := range []string{"n1", "n2", "n3"} {
@@ -175,7 +175,7 @@ func newNode(host string) *node {
 }
 
 // pairOf gives two nodes without Raft.
-func pairOf(t *testing.T, n *sim.Net) (*node, *node) {
+func pairOf(t *testing.T, n *simnet.Net) (*node, *node) {
 	t.Helper()
 	a, b := newNode("n1"), newNode("n2")
 	a.open(t, n)
@@ -205,11 +205,11 @@ func (nd *node) startRaft(t *testing.T) {
 // group is three real Raft members.
 type group struct {
 	t     *testing.T
-	net   *sim.Net
+	net   *simnet.Net
 	nodes []*node
 }
 
-func startGroup(t *testing.T, n *sim.Net) *group {
+func startGroup(t *testing.T, n *simnet.Net) *group {
 	t.Helper()
 	g := &group{t: t, net: n}
 	var servers []raft.Server

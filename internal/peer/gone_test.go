@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // follower is the view of a node that follows n1.
@@ -16,7 +16,7 @@ func (follower) Leader() raft.ServerID { return "id-n1" }
 
 // The leader's port answers nobody (it is full, say), and the leader has connected again each time.
 func TestCheckLeader_LeaderConnectsAgain_DialsNoMore(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		b.trans.Bind(follower{&view{}})
 		a.port.Handle(KindRaft, nil)

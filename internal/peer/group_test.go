@@ -7,11 +7,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // settled starts a group and gives its leader once everybody has an entry.
-func settled(t *testing.T, n *sim.Net) (*group, *node) {
+func settled(t *testing.T, n *simnet.Net) (*group, *node) {
 	g := startGroup(t, n)
 	l := g.leader(5 * time.Second)
 	g.apply(l, "first")
@@ -22,7 +22,7 @@ func settled(t *testing.T, n *sim.Net) (*group, *node) {
 }
 
 func TestFollowersBusyInStoreLogsCauseNoElection(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		term := l.raft.CurrentTerm()
@@ -46,7 +46,7 @@ func TestFollowersBusyInStoreLogsCauseNoElection(t *testing.T) {
 }
 
 func TestHungFollowersDoNotKeepLeaderThatCannotCommit(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		for _, nd := range g.others(l) {
@@ -69,7 +69,7 @@ func TestHungFollowersDoNotKeepLeaderThatCannotCommit(t *testing.T) {
 }
 
 func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		l.store.setDelay(time.Minute)
@@ -110,7 +110,7 @@ func TestReturnedPeerIsCaughtUpWithinOneElectionTimeout(t *testing.T) {
 	for name, outage := range outages {
 		for _, length := range []time.Duration{time.Second, 2 * time.Minute} {
 			t.Run(fmt.Sprint(name, " for ", length), func(t *testing.T) {
-				bubble(t, func(t *testing.T, n *sim.Net) {
+				bubble(t, func(t *testing.T, n *simnet.Net) {
 					g, l := settled(t, n)
 					defer g.close()
 					term, f := l.raft.CurrentTerm(), g.others(l)[0]
@@ -136,7 +136,7 @@ func TestReturnedPeerIsCaughtUpWithinOneElectionTimeout(t *testing.T) {
 // Pre-vote is off unless the transport exposes it: then a node that was cut
 // off returns with a high term and deposes a leader that was well.
 func TestPreVoteKeepsTermWhileNodeIsCutOff(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		term, f := l.raft.CurrentTerm(), g.others(l)[0]
@@ -151,7 +151,7 @@ func TestPreVoteKeepsTermWhileNodeIsCutOff(t *testing.T) {
 }
 
 func TestKilledLeaderIsReplacedAndGroupGoesOn(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		g, l := settled(t, n)
 		defer g.close()
 		outages["without power"].away(t, g, l)
@@ -164,7 +164,7 @@ func TestKilledLeaderIsReplacedAndGroupGoesOn(t *testing.T) {
 
 // leaderAndFollower opens two nodes. The first leads in term 3. The second runs raft in term 2, with a
 // log of their configuration and these entries.
-func leaderAndFollower(t *testing.T, n *sim.Net, entries ...*raft.Log) (lead, f *node, conf raft.Configuration) {
+func leaderAndFollower(t *testing.T, n *simnet.Net, entries ...*raft.Log) (lead, f *node, conf raft.Configuration) {
 	t.Helper()
 	lead, f = newNode("n1"), newNode("n2")
 	for _, nd := range []*node{lead, f} {
@@ -183,7 +183,7 @@ func leaderAndFollower(t *testing.T, n *sim.Net, entries ...*raft.Log) (lead, f 
 // A follower with a stale tail must not commit that tail because of a leader's
 // commit index that runs ahead of what it was sent.
 func TestStaleTailIsNotCommittedByLeadersCommitIndex(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		lead, f, _ := leaderAndFollower(t, n,
 			&raft.Log{Index: 2, Term: 1, Type: raft.LogCommand, Data: []byte("agreed")},
 			&raft.Log{Index: 3, Term: 2, Type: raft.LogCommand, Data: []byte("stale")})

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 func heartbeatOf(id raft.ServerID, term uint64) *raft.AppendEntriesRequest {
@@ -98,7 +98,7 @@ func TestHeartbeatIsAnsweredInPlaceOfRaftOnlyWhenRaftWouldSayYes(t *testing.T) {
 }
 
 func TestHeartbeatsGoThroughRaftsMainThread(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		b.trans.SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat passed by the main thread") })
 		errs := make(chan error, 1)
@@ -113,7 +113,7 @@ func TestHeartbeatsGoThroughRaftsMainThread(t *testing.T) {
 }
 
 func TestWaitingHeartbeatIsAnsweredWhenStoreLogsBegins(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		b.trans.Bind(&view{state: raft.Follower, term: 1})
 		errs := make(chan error, 1)

@@ -10,12 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // lending gives node b, which lends connections to node a.
-func lending(t *testing.T, change func(*Config, *Identity), f func(t *testing.T, n *sim.Net, a, b *Port)) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+func lending(t *testing.T, change func(*Config, *Identity), f func(t *testing.T, n *simnet.Net, a, b *Port)) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := openPort(t, n, "a", change), openPort(t, n, "b", nil)
 		b.Handle(KindForward, echo)
 		a.Book().Learn("id-b", Entry{Address: "b:5626"})
@@ -42,7 +42,7 @@ func mustEcho(t *testing.T, dial func(context.Context, Kind, string) (net.Conn, 
 }
 
 func TestLend_PortRefuses_IsReached(t *testing.T) {
-	lending(t, nil, func(t *testing.T, n *sim.Net, a, b *Port) {
+	lending(t, nil, func(t *testing.T, n *simnet.Net, a, b *Port) {
 		n.Refuse("a", "b")
 		for range 3 {
 			mustEcho(t, a.Dial)
@@ -63,7 +63,7 @@ func (dropping) Dial(ctx context.Context, _ string) (net.Conn, error) {
 }
 
 func TestLend_PortDropsPackets_IsReached(t *testing.T) {
-	lending(t, func(c *Config, _ *Identity) { c.Network = dropping{c.Network} }, func(t *testing.T, n *sim.Net, a, b *Port) {
+	lending(t, func(c *Config, _ *Identity) { c.Network = dropping{c.Network} }, func(t *testing.T, n *simnet.Net, a, b *Port) {
 		var all []chan bool
 		for range 3 { // at the same time
 			done := make(chan bool)
@@ -78,7 +78,7 @@ func TestLend_PortDropsPackets_IsReached(t *testing.T) {
 
 // TestLend_SlowNetwork_DialsDirectly: TLS in TLS is for faults only.
 func TestLend_SlowNetwork_DialsDirectly(t *testing.T) {
-	lending(t, nil, func(t *testing.T, n *sim.Net, a, b *Port) {
+	lending(t, nil, func(t *testing.T, n *simnet.Net, a, b *Port) {
 		n.Delay("a", "b", 2*borrowAfter)
 		began := time.Now()
 		c, err := a.connect(within(t, DefaultConnectTimeout), "b:5626", "id-b")
@@ -92,15 +92,15 @@ func TestLend_SlowNetwork_DialsDirectly(t *testing.T) {
 // TestLend_LenderEnds_DialFailsAsBefore: otherwise a lost Raft leader would be noticed later.
 func TestLend_LenderEnds_DialFailsAsBefore(t *testing.T) {
 	for name, c := range map[string]struct {
-		end  func(*sim.Net, string)
+		end  func(*simnet.Net, string)
 		want error
 		took time.Duration
 	}{
-		"killed":         {(*sim.Net).Kill, syscall.ECONNREFUSED, 0},
-		"lost its power": {(*sim.Net).Crash, context.DeadlineExceeded, DefaultConnectTimeout},
+		"killed":         {(*simnet.Net).Kill, syscall.ECONNREFUSED, 0},
+		"lost its power": {(*simnet.Net).Crash, context.DeadlineExceeded, DefaultConnectTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
-			lending(t, nil, func(t *testing.T, n *sim.Net, a, b *Port) {
+			lending(t, nil, func(t *testing.T, n *simnet.Net, a, b *Port) {
 				c.end(n, "b")
 				began := time.Now()
 				_, _, err := a.dialWithin(t.Context(), DefaultConnectTimeout, KindForward, "id-b")
@@ -114,7 +114,7 @@ func TestLend_LenderEnds_DialFailsAsBefore(t *testing.T) {
 
 // TestLend_RelayCannotDial_RelaysAll: an agent has no lent connection, and goes through a member that has one.
 func TestLend_RelayCannotDial_RelaysAll(t *testing.T) {
-	relayed(t, func(t *testing.T, n *sim.Net, a, b, r *Port, _ *Hello) {
+	relayed(t, func(t *testing.T, n *simnet.Net, a, b, r *Port, _ *Hello) {
 		b.Book().Learn("id-r", Entry{Address: "r:5626"})
 		go b.Lend(t.Context(), "id-r")
 		synctest.Wait()
@@ -127,7 +127,7 @@ func TestLend_RelayCannotDial_RelaysAll(t *testing.T) {
 
 // TestBlocked_PortIsClosed_IsListed: soon after the port was closed, although all open connections go on.
 func TestBlocked_PortIsClosed_IsListed(t *testing.T) {
-	lending(t, nil, func(t *testing.T, n *sim.Net, a, b *Port) {
+	lending(t, nil, func(t *testing.T, n *simnet.Net, a, b *Port) {
 		blocked := func(after time.Duration, alive bool) string {
 			for end := time.Now().Add(after); time.Now().Before(end); time.Sleep(time.Second) {
 				if alive {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // Guard 15, told by what is remembered of a node alone: what a hello may say after another, and
@@ -49,7 +49,7 @@ func TestLifeNeverGoesBack(t *testing.T) {
 // Guard 15: of two living processes of one identity the second is refused, by who hears the first
 // and by who is told that it is alive.
 func TestSecondOfTwoLivingProcessesIsRefused(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		near, far := net.Pipe()
 		defer near.Close()
 		defer far.Close()
@@ -80,7 +80,7 @@ func TestSecondOfTwoLivingProcessesIsRefused(t *testing.T) {
 // Guard 15: a probe is answered whoever asks, and what it says of itself does not move the address
 // of a node that is alive elsewhere.
 func TestCopyThatProbesDoesNotMoveTheOriginalsAddress(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		alive := func(instance string, boot uint64) func(*Config, *Identity) {
 			return func(_ *Config, id *Identity) { id.NodeID, id.Life = "id-a", Life{Instance: instance, Boot: boot} }
 		}

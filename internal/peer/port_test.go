@@ -14,20 +14,20 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // bubble runs f in fake time with a network of its own.
-func bubble(t *testing.T, f func(*testing.T, *sim.Net)) {
+func bubble(t *testing.T, f func(*testing.T, *simnet.Net)) {
 	synctest.Test(t, func(t *testing.T) {
-		n := sim.New()
+		n := simnet.New()
 		t.Cleanup(n.Close)
 		f(t, n)
 	})
 }
 
 // openPort gives a port on host:5626 of node ID "id-host".
-func openPort(t *testing.T, n *sim.Net, host string, change func(*Config, *Identity)) *Port {
+func openPort(t *testing.T, n *simnet.Net, host string, change func(*Config, *Identity)) *Port {
 	t.Helper()
 	id := Identity{ClusterID: "c1", NodeID: "id-" + host, Name: host, Address: host + ":5626"}
 	cfg := Config{Network: n.Host(host), Listen: ":5626"}
@@ -44,7 +44,7 @@ func openPort(t *testing.T, n *sim.Net, host string, change func(*Config, *Ident
 }
 
 // listen gives a listener on host:5626 that is no Port.
-func listen(t *testing.T, n *sim.Net, host string) net.Listener {
+func listen(t *testing.T, n *simnet.Net, host string) net.Listener {
 	t.Helper()
 	l, err := n.Host(host).Listen(":5626")
 	if err != nil {
@@ -63,7 +63,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 }
 
 func TestForwardReachesNodeByIDAndBothBooksLearn(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := openPort(t, n, "a", nil), openPort(t, n, "b", nil)
 		var from Hello
 		b.Handle(KindForward, func(c net.Conn, h Hello) { from = h; echo(c, h) })
@@ -95,7 +95,7 @@ func TestForwardReachesNodeByIDAndBothBooksLearn(t *testing.T) {
 // TestPort_RefusedNodeTriesAgain_IsLoggedOnce: a refused node tries again for good.
 func TestPort_RefusedNodeTriesAgain_IsLoggedOnce(t *testing.T) {
 	var log bytes.Buffer
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a := openPort(t, n, "a", func(_ *Config, id *Identity) { id.ClusterID = "c2" })
 		b := openPort(t, n, "b", func(c *Config, _ *Identity) {
 			c.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -119,7 +119,7 @@ func TestPort_RefusedNodeTriesAgain_IsLoggedOnce(t *testing.T) {
 func TestForeignClusterIsRefusedByName(t *testing.T) {
 	for _, cluster := range []string{"", "other"} {
 		t.Run("caller of cluster "+cluster, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *sim.Net) {
+			bubble(t, func(t *testing.T, n *simnet.Net) {
 				a := openPort(t, n, "a", func(_ *Config, id *Identity) { id.ClusterID = cluster })
 				b := openPort(t, n, "b", nil)
 				b.Handle(KindForward, func(net.Conn, Hello) { t.Error("a stranger got in") })
@@ -141,7 +141,7 @@ func TestForeignClusterIsRefusedByName(t *testing.T) {
 }
 
 func TestNodeWithoutClusterServesProbesOnly(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		fresh := func(_ *Config, id *Identity) { id.ClusterID = "" }
 		a, b := openPort(t, n, "a", fresh), openPort(t, n, "b", fresh)
 		b.Handle(KindRaft, func(net.Conn, Hello) { t.Error("raft before forming") })
@@ -158,7 +158,7 @@ func TestNodeWithoutClusterServesProbesOnly(t *testing.T) {
 }
 
 func TestReusedAddressIsNotTakenForTheOldNode(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		var failed string
 		a := openPort(t, n, "a", func(c *Config, _ *Identity) {
 			c.OnDialError = func(id string, err error) { failed = id + ": " + err.Error() }
@@ -192,7 +192,7 @@ func TestDialerRefusesResponderOfAnotherIdentity(t *testing.T) {
 		"cluster": {NodeID: "id-b", ClusterID: "c2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *sim.Net) {
+			bubble(t, func(t *testing.T, n *simnet.Net) {
 				a := openPort(t, n, "a", nil)
 				l := listen(t, n, "b")
 				go func() {
@@ -226,7 +226,7 @@ func TestGarbageInPlaceOfHelloIsAnsweredAndClosed(t *testing.T) {
 		"no kind":       frame(13, `{"version":1}`),
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *sim.Net) {
+			bubble(t, func(t *testing.T, n *simnet.Net) {
 				b := openPort(t, n, "b", nil)
 				for _, k := range []Kind{KindRaft, KindForward, KindEvents, KindProbe} {
 					b.Handle(k, func(net.Conn, Hello) { t.Error("got in") })
@@ -252,7 +252,7 @@ func TestGarbageInPlaceOfHelloIsAnsweredAndClosed(t *testing.T) {
 func TestStalledHelloIsClosedAtItsDeadline(t *testing.T) {
 	for name, sent := range map[string][]byte{"silent": nil, "half": {0, 0, 1, 0, '{'}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *sim.Net) {
+			bubble(t, func(t *testing.T, n *simnet.Net) {
 				openPort(t, n, "b", nil)
 				c, err := n.Host("a").Dial(t.Context(), "b:5626")
 				if err != nil {
@@ -270,7 +270,7 @@ func TestStalledHelloIsClosedAtItsDeadline(t *testing.T) {
 }
 
 func TestDialerGivesUpOnPeerThatNeverAnswers(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a := openPort(t, n, "a", nil)
 		l := listen(t, n, "b")
 		go l.Accept()
@@ -283,7 +283,7 @@ func TestDialerGivesUpOnPeerThatNeverAnswers(t *testing.T) {
 }
 
 func TestSilentStrangersDoNotUseUpThePort(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a := openPort(t, n, "a", nil)
 		b := openPort(t, n, "b", func(c *Config, _ *Identity) { c.MaxConns, c.MaxPendingHellos = 4, 2 })
 		b.Handle(KindProbe, echo)
@@ -314,7 +314,7 @@ func TestSilentStrangersDoNotUseUpThePort(t *testing.T) {
 }
 
 func TestCloseEndsConnectionsAndWaitsForHandlers(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := openPort(t, n, "a", nil), openPort(t, n, "b", nil)
 		ended := false
 		b.Handle(KindProbe, func(c net.Conn, h Hello) {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/golden"
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/golden"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // requests are all that Raft asks a peer. Each returns the answer.
@@ -75,7 +75,7 @@ func toText(t *testing.T, message any) string {
 }
 
 // ask makes a request to n2, but finds it at n3, where serve takes the connection. It returns the answer.
-func ask(t *testing.T, n *sim.Net, caller *node, name string, serve func(net.Conn)) string {
+func ask(t *testing.T, n *simnet.Net, caller *node, name string, serve func(net.Conn)) string {
 	t.Helper()
 	caller.trans.Bind(&view{state: raft.Leader, term: 5})
 	caller.port.Book().Learn("id-n2", Entry{Address: "n3:5626"})
@@ -102,7 +102,7 @@ func TestRecorded_RequestsOfRaft_AreUnderstood(t *testing.T) {
 	type understood struct{ request, answer string }
 	lines, own := []string{}, map[string]understood{}
 	for _, name := range slices.Sorted(maps.Keys(requests)) {
-		bubble(t, func(t *testing.T, n *sim.Net) {
+		bubble(t, func(t *testing.T, n *simnet.Net) {
 			a, b := pairOf(t, n)
 			heard := hear(t, b)
 			var sent, answered bytes.Buffer
@@ -130,7 +130,7 @@ func TestRecorded_RequestsOfRaft_AreUnderstood(t *testing.T) {
 		if _, err := fmt.Sscanf(line, "%s %q %q", &name, &sent, &answered); err != nil {
 			t.Fatal(err)
 		}
-		bubble(t, func(t *testing.T, n *sim.Net) {
+		bubble(t, func(t *testing.T, n *simnet.Net) {
 			a, b := pairOf(t, n)
 			heard := hear(t, b)
 			c, err := n.Host("n1").Dial(t.Context(), "n2:5626")

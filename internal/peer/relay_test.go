@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // relayed gives nodes a and b, which do not reach each other, and the relay r.
-func relayed(t *testing.T, f func(t *testing.T, n *sim.Net, a, b, r *Port, seen *Hello)) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+func relayed(t *testing.T, f func(t *testing.T, n *simnet.Net, a, b, r *Port, seen *Hello)) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b, r := openPort(t, n, "a", nil), openPort(t, n, "b", nil), openPort(t, n, "r", nil)
 		n.Partition("a", "b")
 		for _, p := range []*Port{a, r} {
@@ -27,7 +27,7 @@ func relayed(t *testing.T, f func(t *testing.T, n *sim.Net, a, b, r *Port, seen 
 }
 
 func TestDialThrough_LinkIsBroken_ConnectsBothEnds(t *testing.T) {
-	relayed(t, func(t *testing.T, n *sim.Net, a, b, r *Port, seen *Hello) {
+	relayed(t, func(t *testing.T, n *simnet.Net, a, b, r *Port, seen *Hello) {
 		c, h, err := a.DialThrough(within(t, time.Second), KindForward, "id-b", "id-r")
 		if err != nil || h.NodeID != "id-b" {
 			t.Fatalf("answered by %+v: %v", h, err)
@@ -48,7 +48,7 @@ func TestDialThrough_LinkIsBroken_ConnectsBothEnds(t *testing.T) {
 }
 
 func TestDialThrough_RelayErrs_IsNoticed(t *testing.T) {
-	relayed(t, func(t *testing.T, n *sim.Net, a, b, r *Port, _ *Hello) {
+	relayed(t, func(t *testing.T, n *simnet.Net, a, b, r *Port, _ *Hello) {
 		if _, _, err := a.DialThrough(within(t, time.Second), KindForward, "id-r", "id-b"); err == nil {
 			t.Error("a node without a handler is a relay")
 		}

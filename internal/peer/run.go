@@ -6,7 +6,7 @@ import "fmt"
 // majority of its own, and all identities are the same. When the two meet, guard 15 would stop the
 // side that has been started less often, which is the original. So the nodes of a group also know
 // its run: the time since which a majority has been alive. Two live runs of one cluster are copies.
-// They refuse each other, and the younger side ends (raftnode/internal/relation).
+// They refuse each other, and the younger side ends (raftnode/internal/splitbrain).
 
 // Run is an unbroken life of a group. A Raft leader that knows of none begins one. All nodes keep
 // it in memory, so it ends when they do.

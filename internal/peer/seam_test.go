@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 func TestSkipCommitted_DropsWhatIsCommitted(t *testing.T) {
@@ -71,7 +71,7 @@ func TestInstallSnapshot_KnownEntries_AreKept(t *testing.T) {
 		{"an older one, delivered late", 1000, 900, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *sim.Net) {
+			bubble(t, func(t *testing.T, n *simnet.Net) {
 				a, b := pairOf(t, n)
 				var installed []uint64
 				fakeFollower(b, &view{state: raft.Follower, term: 1, last: c.committed}, &installed)
@@ -92,7 +92,7 @@ func TestInstallSnapshot_KnownEntries_AreKept(t *testing.T) {
 // A follower with an uncommitted tail beyond a snapshot is sent the snapshot. Raft forgets the tail
 // on disk and goes on counting it in memory, so that it refuses everything behind the snapshot.
 func TestInstallSnapshot_BelowAStaleTail_ReportsStaleRaft(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		lead, f, conf := leaderAndFollower(t, n,
 			&raft.Log{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("stale")},
 			&raft.Log{Index: 3, Term: 2, Type: raft.LogCommand, Data: []byte("stale")})
@@ -130,7 +130,7 @@ func TestInstallSnapshot_BelowAStaleTail_ReportsStaleRaft(t *testing.T) {
 // A follower's log ends at the last index of a snapshot, with another entry. Raft goes on comparing
 // that entry with the log of a candidate, although the snapshot has replaced it.
 func TestInstallSnapshot_LogEndsThereWithOtherEntry_VotesBySnapshot(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		lead, f, conf := leaderAndFollower(t, n,
 			&raft.Log{Index: 2, Term: 2, Type: raft.LogCommand, Data: []byte("stale")})
 		defer lead.close()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // seamed is a follower with a snapshot that ends at index 100, and a leader without Raft.
@@ -19,7 +19,7 @@ type seamed struct {
 	conf    raft.Configuration
 }
 
-func newSeamed(t *testing.T, n *sim.Net) *seamed {
+func newSeamed(t *testing.T, n *simnet.Net) *seamed {
 	s := &seamed{t: t, lead: newNode("n1"), f: newNode("n2")}
 	for _, nd := range []*node{s.lead, s.f} {
 		s.conf.Servers = append(s.conf.Servers, raft.Server{ID: nd.id, Address: address(nd.id)})
@@ -57,7 +57,7 @@ func (s *seamed) first() (resp raft.AppendEntriesResponse, err error) {
 
 // A follower that starts again is sent, before its raft runs, the snapshot that it has.
 func TestInstallSnapshot_BeforeRaftRuns_KeepsEntries(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		s := newSeamed(t, n)
 		defer s.close()
 		if resp, err := s.first(); err != nil || !resp.Success {
@@ -81,7 +81,7 @@ func TestInstallSnapshot_BeforeRaftRuns_KeepsEntries(t *testing.T) {
 
 // The leader repeats the first entries behind a snapshot while the follower still writes them.
 func TestAppendEntries_RepeatedDuringWrite_IsAccepted(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		s := newSeamed(t, n)
 		defer s.close()
 		s.f.store.setDelay(1500 * time.Millisecond) // the leader waits for 1 s
@@ -107,7 +107,7 @@ func (s slowly) Read(b []byte) (int, error) {
 
 // A follower reads a snapshot that it does not need, over a slow connection.
 func TestInstallSnapshot_KnownAndSlow_HeartbeatsAreAnswered(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		s := newSeamed(t, n)
 		defer s.close()
 		answer := make(chan error, 1)

@@ -14,13 +14,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // TestPlainPortTellsTLSFromGarbage: a caller that speaks TLS is answered in plaintext, which its
 // node knows for what it is, and the log of this one says what to do.
 func TestPlainPortTellsTLSFromGarbage(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		var log strings.Builder
 		b := openPort(t, n, "b", func(c *Config, _ *Identity) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 		c, err := n.Host("a").Dial(t.Context(), "b:5626")
@@ -44,7 +44,7 @@ func TestPlainPortTellsTLSFromGarbage(t *testing.T) {
 }
 
 func TestPlainRefusalIsHeard(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a := openPort(t, n, "a", nil)
 		l := listen(t, n, "b")
 		go func() { // reads nothing before it answers, as one that took the hello for a broken handshake
@@ -132,7 +132,7 @@ func (f *fickle) Valid(c net.Conn) error {
 func TestChangeEndsTheConnectionsThatWouldNotBeMadeNow(t *testing.T) {
 	for _, side := range []string{"a", "b"} {
 		t.Run(side, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *sim.Net) {
+			bubble(t, func(t *testing.T, n *simnet.Net) {
 				secure := map[string]*fickle{"a": {bad: map[net.Conn]bool{}}, "b": {bad: map[net.Conn]bool{}}}
 				a := openPort(t, n, "a", func(c *Config, _ *Identity) { c.Security = secure["a"] })
 				b := openPort(t, n, "b", func(c *Config, _ *Identity) { c.Security = secure["b"] })

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/sidelock/sidelock/internal/sim"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // respond answers everything that comes with what f says, until the transport
@@ -60,7 +60,7 @@ func entry(term uint64) *raft.AppendEntriesRequest {
 }
 
 func TestEveryRequestOfRaftPasses(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		respond(b, yes)
 		var vote raft.RequestVoteResponse
@@ -91,7 +91,7 @@ func TestEveryRequestOfRaftPasses(t *testing.T) {
 // Machines that are short of CPU time answer late, all of them. If each request gave up, the next
 // one would begin anew.
 func TestRequestVote_HelloSlowerThanConnecting_Arrives(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		respond(b, yes)
 		n.Delay(a.host, b.host, electionTimeout/5)
@@ -105,7 +105,7 @@ func TestRequestVote_HelloSlowerThanConnecting_Arrives(t *testing.T) {
 }
 
 func TestNoPipelining(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		p, err := a.trans.AppendEntriesPipeline(b.id, address(b.id))
 		if p != nil {
@@ -130,7 +130,7 @@ func TestCommitIndexIsBoundedByTheEntriesSent(t *testing.T) {
 }
 
 func TestSuccessIsReportedWithNumberOfItsRequest(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		answers := []raft.AppendEntriesResponse{{Term: 4, Success: true}, {Term: 4}, {Term: 5, Success: true},
 			{Term: 4, Success: true}}
@@ -156,7 +156,7 @@ func TestSuccessIsReportedWithNumberOfItsRequest(t *testing.T) {
 }
 
 func TestFailedHeartbeatIsNotRetriedAndFailedEntriesAreWhileLeading(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		b.close()
 		v := &view{state: raft.Leader, term: 4}
@@ -189,7 +189,7 @@ func TestFailedHeartbeatIsNotRetriedAndFailedEntriesAreWhileLeading(t *testing.T
 }
 
 func TestCloseEndsRetries(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		b.close()
 		a.trans.Bind(&view{state: raft.Leader, term: 4})
@@ -205,7 +205,7 @@ func TestCloseEndsRetries(t *testing.T) {
 }
 
 func TestNothingIsSentWhileOwnLogWriteHangs(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		a.trans.Bind(&view{state: raft.Leader, term: 4, gone: true})
 		came := 0
@@ -233,12 +233,17 @@ func TestNothingIsSentWhileOwnLogWriteHangs(t *testing.T) {
 // After a peer's restart every pooled connection is dead. One vote request lost
 // so costs an election round.
 func TestRestartedPeerAnswersTheFirstRequest(t *testing.T) {
-	for name, restart := range map[string]func(*testing.T, *sim.Net, *node){
-		"process": func(t *testing.T, n *sim.Net, b *node) { b.close(); b.open(t, n) },
-		"machine": func(t *testing.T, n *sim.Net, b *node) { n.Crash(b.host); b.close(); n.Restart(b.host); b.open(t, n) },
+	for name, restart := range map[string]func(*testing.T, *simnet.Net, *node){
+		"process": func(t *testing.T, n *simnet.Net, b *node) { b.close(); b.open(t, n) },
+		"machine": func(t *testing.T, n *simnet.Net, b *node) {
+			n.Crash(b.host)
+			b.close()
+			n.Restart(b.host)
+			b.open(t, n)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *sim.Net) {
+			bubble(t, func(t *testing.T, n *simnet.Net) {
 				a, b := pairOf(t, n)
 				// Fill the pool: requests at one time, each on a connection of its own.
 				respond(b, func(cmd any) (any, error) { time.Sleep(10 * time.Millisecond); return yes(cmd) })
@@ -275,7 +280,7 @@ func TestRestartedPeerAnswersTheFirstRequest(t *testing.T) {
 }
 
 func TestVoteDoesNotReachAnotherNodeAtReusedAddress(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		respond(b, yes)
 		ask := func() error {
@@ -320,7 +325,7 @@ func TestVoteDoesNotReachAnotherNodeAtReusedAddress(t *testing.T) {
 // While a snapshot is on its way the follower's main thread answers no
 // heartbeat. Their failures must not end the snapshot.
 func TestFailingHeartbeatsDoNotBreakSnapshotUnderWay(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		done := make(chan error, 1)
 		const size = 64 << 20 // 256 s are allowed for it
@@ -347,7 +352,7 @@ func TestFailingHeartbeatsDoNotBreakSnapshotUnderWay(t *testing.T) {
 
 // Raft would wait longer after each failed try: up to 10 s.
 func TestSnapshotWaitsForPeerWhileLeadingAndUsesNoOldConnection(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		respond(b, yes)
 		a.trans.Bind(&view{state: raft.Leader, term: 4})
@@ -374,7 +379,7 @@ type zeroes struct{}
 func (zeroes) Read(b []byte) (int, error) { return len(b), nil }
 
 func TestForgottenPeerLeavesNoConnection(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		respond(b, yes)
 		ask := func() error {
@@ -397,7 +402,7 @@ func TestForgottenPeerLeavesNoConnection(t *testing.T) {
 // In an idle group, the peer closes the connection on which the commit index is sent. On a slow
 // network, a new connection for the next heartbeat takes longer than a leader's lease.
 func TestSendCommit_ClosedConnection_LeavesThatOfHeartbeats(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		respond(b, yes)
 		a.trans.Bind(&view{state: raft.Leader, term: 4})
@@ -425,7 +430,7 @@ func TestSendCommit_ClosedConnection_LeavesThatOfHeartbeats(t *testing.T) {
 }
 
 func TestSenderThatVanishedInASnapshotDoesNotHoldRaft(t *testing.T) {
-	bubble(t, func(t *testing.T, n *sim.Net) {
+	bubble(t, func(t *testing.T, n *simnet.Net) {
 		a, b := pairOf(t, n)
 		go a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{LastLogIndex: 1, Size: 1 << 20},
 			&raft.InstallSnapshotResponse{},

@@ -10,7 +10,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/form"
+	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
@@ -21,7 +21,7 @@ const maxBytes = 256 << 10 // of a probe, and of its answer
 
 // Report is the answer to a probe: the state of forming, and the Raft leader.
 type Report struct {
-	form.Status
+	bootstrap.Status
 	Leader *Leader `json:"leader,omitempty"` // nil if the sidecar knows none
 	Health Health  `json:"health"`
 }
@@ -50,7 +50,7 @@ type Answer struct {
 
 // Send probes the sidecar at addr. mine is the state of the caller. If it is empty, the sidecar
 // neither counts the caller as a candidate for a new group nor stores its address.
-func Send(ctx context.Context, port *peer.Port, addr string, mine form.Status) Answer {
+func Send(ctx context.Context, port *peer.Port, addr string, mine bootstrap.Status) Answer {
 	a := Answer{Addr: addr}
 	ctx, cancel := context.WithTimeout(ctx, port.Within(Timeout))
 	defer cancel()
@@ -75,11 +75,11 @@ func Send(ctx context.Context, port *peer.Port, addr string, mine form.Status) A
 }
 
 // Serve answers one probe of a port with the result of report, which gets the state of the caller.
-func Serve(port *peer.Port, conn net.Conn, report func(theirs form.Status) Report) {
+func Serve(port *peer.Port, conn net.Conn, report func(theirs bootstrap.Status) Report) {
 	if conn.SetDeadline(time.Now().Add(port.Within(Timeout))) != nil {
 		return
 	}
-	var theirs form.Status
+	var theirs bootstrap.Status
 	if json.NewDecoder(io.LimitReader(conn, maxBytes)).Decode(&theirs) != nil {
 		return // not a sidecar, or it has disconnected
 	}

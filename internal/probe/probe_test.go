@@ -3,7 +3,7 @@ package probe
 import (
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/golden"
+	"github.com/sidelock/sidelock/test/support/golden"
 )
 
 func TestMessages_Format_IsUnchanged(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/form"
+	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
@@ -116,7 +116,7 @@ func TestPromiseAndClusterNeverChange(t *testing.T) {
 func TestImpossiblePromiseIsRefused(t *testing.T) {
 	d, _ := open(t, t.TempDir())
 	for _, p := range []Promise{{}, {Nodes: []string{"b", "a"}, Voters: 1}, {Nodes: []string{"a", "a"}, Voters: 1},
-		{Nodes: []string{"a"}, Voters: 2}, {Nodes: []string{"a"}}, {Nodes: make([]string, form.MaxSize+1), Voters: 1}} {
+		{Nodes: []string{"a"}, Voters: 2}, {Nodes: []string{"a"}}, {Nodes: make([]string, bootstrap.MaxSize+1), Voters: 1}} {
 		if err := d.SetPromise(p); err == nil {
 			t.Errorf("promised %v", p)
 		}

@@ -6,8 +6,8 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/sidelock/sidelock/internal/golden"
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/test/support/golden"
 )
 
 func TestFiles_Format_IsUnchanged(t *testing.T) {

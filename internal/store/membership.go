@@ -10,14 +10,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sidelock/sidelock/internal/form"
+	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
 const membershipFile = "membership.json"
 
 // Promise is the list of founding members to which this node has agreed.
-type Promise = form.Promise
+type Promise = bootstrap.Promise
 
 // Membership is the stored state of this node's membership in a group.
 type Membership struct {

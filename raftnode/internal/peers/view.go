@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/sidelock/sidelock/internal/peer"
-	"github.com/sidelock/sidelock/raftnode/internal/members"
+	"github.com/sidelock/sidelock/raftnode/internal/autopilot"
 )
 
 // Role is what a sidecar does in the group.
@@ -43,7 +43,7 @@ type View struct {
 	Nodes   []Sidecar `json:"nodes"`
 	Run     peer.Run  `json:"run"`
 
-	Upgrade members.Upgrade `json:"upgrade,omitzero"` // a new Raft leader goes on from there
+	Upgrade autopilot.Upgrade `json:"upgrade,omitzero"` // a new Raft leader goes on from there
 
 	Replaced []string `json:"replaced,omitempty"` // clusters that this one has replaced by recoveries, newest first
 	Version  uint64   `json:"version"`            // identifies the content; Seal sets it

@@ -1,6 +1,0 @@
-//go:build !unix
-
-package openfiles
-
-// Limit returns 0: this system has no limit on open files to ask for.
-func Limit() int { return 0 }

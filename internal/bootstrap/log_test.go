@@ -1,0 +1,29 @@
+package bootstrap
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestFirstReasonThatIsLoggedIsTheReason: at the start, no node has looked up --join yet.
+func TestFirstReasonThatIsLoggedIsTheReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		f, err := New(Config{ID: "a", Address: "a:1", Find: always("a:1", "b:1"), ClusterSize: 2, Voters: 2,
+			Logger: slog.New(slog.NewTextHandler(&log, nil))}, &paper{}, canned{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, _ = f.Form(ctx)
+		if strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), "b:1: cannot be reached") {
+			t.Errorf("%s", &log)
+		}
+	})
+}

@@ -1,0 +1,157 @@
+package mtls
+
+import (
+	"context"
+	"crypto/x509"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const day = 24 * time.Hour
+
+func lasting(d time.Duration) func(*x509.Certificate) {
+	return func(c *x509.Certificate) { c.NotAfter = c.NotBefore.Add(d) }
+}
+
+func TestExpiriesListWhatEnds(t *testing.T) {
+	ca, next := newAuthority(t, "ca", nil, lasting(1000*day)), newAuthority(t, "next", nil, lasting(2000*day))
+	between := newAuthority(t, "between", ca, lasting(500*day))
+	node := between.issue("sidelock://prod", lasting(100*day))
+	node.cert += between.pem
+	f := newFiles(t, node, ca, next)
+	tr, _, _ := f.open(t)
+	var got []string
+	for _, e := range tr.Expiries() {
+		got = append(got, e.Use+" "+e.File+" "+stamp(e.NotAfter))
+	}
+	want := []string{"ca " + f.ca + " " + stamp(ca.cert.NotAfter),
+		"peer " + f.cert + " " + stamp(tr.inForce.Load().own.Leaf.NotAfter), "peer " + f.cert + " " + stamp(between.cert.NotAfter)}
+	if !slices.Equal(got, want) {
+		t.Errorf("%q\nnot\n%q", got, want)
+	}
+	if e := bySecret(t, oldSecret).Expiries(); len(e) != 0 {
+		t.Errorf("a secret ends: %v", e)
+	}
+}
+
+// TestEndOfACertificateIsSaidDailyBeforeAndAfter, in fake time.
+func TestEndOfACertificateIsSaidDailyBeforeAndAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca := newAuthority(t, "ca", nil, lasting(1000*day))
+		f := newFiles(t, ca.issue("sidelock://prod", lasting(100*day)), ca)
+		log := newRecords()
+		ctx, cancel := context.WithCancel(t.Context())
+		tr, err := FromCertificates(ctx, f.ca, f.cert, f.key, slog.New(log), PollEvery(time.Hour))
+		must(t, err)
+		soon := func() int { return log.count("WARN certificates end soon", f.cert, "without a restart") }
+		time.Sleep(85*day + time.Minute) // an hour of the hundred days was over at the start
+		synctest.Wait()
+		if n := soon(); n != 0 {
+			t.Errorf("said %d times with more than %v left:\n%s", n, ExpiryWarning, log.text())
+		}
+		time.Sleep(14 * day)
+		synctest.Wait()
+		if n := soon(); n != 14 {
+			t.Errorf("said %d times in the last 14 days:\n%s", n, log.text())
+		}
+		time.Sleep(3 * day)
+		synctest.Wait()
+		if n := log.count("WARN certificates have ended", f.cert, "replace the file"); n != 3 {
+			t.Errorf("said %d times in 3 days after the end:\n%s", n, log.text())
+		}
+		f.show(t, ca.issue("sidelock://prod", lasting(100*day)))
+		time.Sleep(20 * day)
+		synctest.Wait()
+		if n := log.count("WARN"); n != 17 {
+			t.Errorf("of the new one:\n%s", log.text())
+		}
+		cancel()
+		tr.Close()
+	})
+}
+
+func TestShortLivedCertificatesAreWarnedOfInTheirLastThird(t *testing.T) {
+	ca := newAuthority(t, "ca", nil, lasting(1000*day))
+	for _, m := range []struct {
+		life, left time.Duration
+		want       int
+	}{
+		{6 * day, 5 * day, 0}, {6 * day, 3 * day, 0}, {6 * day, day, 1},
+		{42 * day, 13 * day, 1}, {365 * day, 15 * day, 0}, {365 * day, 13 * day, 1},
+	} {
+		f := newFiles(t, ca.issue("sidelock://prod", func(c *x509.Certificate) {
+			c.NotAfter = time.Now().Add(m.left)
+			c.NotBefore = c.NotAfter.Add(-m.life)
+		}), ca)
+		_, log, _ := f.open(t)
+		if n := log.count("WARN certificates end soon", f.cert); n != m.want {
+			t.Errorf("of one of %v with %v left, said %d times", m.life, m.left, n)
+		}
+	}
+}
+
+// openssl issues certificates that end after their CA.
+func TestExpiries_TwoCAs_TheOwnOneCounts(t *testing.T) {
+	old := newAuthority(t, "old", nil, func(c *x509.Certificate) {
+		c.NotBefore, c.NotAfter = time.Now().Add(-995*day), time.Now().Add(5*day)
+	})
+	next := newAuthority(t, "next", nil, lasting(1000*day))
+	for _, c := range []struct {
+		own  *authority
+		want int
+	}{{old, 1}, {next, 0}} {
+		f := newFiles(t, c.own.issue("sidelock://prod", lasting(365*day)), old, next)
+		tr, log, _ := f.open(t)
+		if n := log.count("WARN certificates end soon", f.ca); n != c.want {
+			t.Errorf("with a certificate from %s, said %d times", c.own.cert.Subject, n)
+		}
+		due := slices.ContainsFunc(tr.Expiries(), func(e Expiry) bool { return time.Now().After(e.Due()) })
+		if due != (c.want > 0) {
+			t.Errorf("with a certificate from %s, the metrics and the log differ", c.own.cert.Subject)
+		}
+	}
+}
+
+func TestDescribeEnds_EachAge_IsEndedSoonOrNothing(t *testing.T) {
+	now := time.Date(2030, 5, 1, 12, 0, 0, 0, time.UTC)
+	for name, c := range map[string]struct {
+		all         []Expiry
+		ended, soon string
+	}{
+		"fresh":        {all: []Expiry{{"peer", "a.crt", now.Add(15 * day), 90 * day}}},
+		"soon":         {all: []Expiry{{"peer", "a.crt", now.Add(13 * day), 90 * day}}, soon: "a.crt ends on 2030-05-14"},
+		"a day, fresh": {all: []Expiry{{"peer", "a.crt", now.Add(20 * time.Hour), day}}},
+		"a day, late":  {all: []Expiry{{"peer", "a.crt", now.Add(time.Hour), day}}, soon: "a.crt ends on 2030-05-01"},
+		"ended":        {all: []Expiry{{"api", "a.crt", now.Add(-day), 90 * day}}, ended: "a.crt ended on 2030-04-30"},
+		"the CA":       {all: []Expiry{{"ca", "ca.crt", now.Add(-day), 900 * day}}, ended: "ca.crt ended on 2030-04-30"},
+	} {
+		ended, soon := DescribeEnds(now, c.all)
+		for _, text := range [][2]string{{ended, c.ended}, {soon, c.soon}} {
+			if (text[0] == "") != (text[1] == "") || !strings.Contains(text[0], text[1]) {
+				t.Errorf("%s: ended %q, soon %q", name, ended, soon)
+			}
+		}
+	}
+}
+
+func TestFilesThatStayBrokenAreSaidDaily(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := secretFile(t, oldSecret)
+		log := newRecords()
+		ctx, cancel := context.WithCancel(t.Context())
+		tr, err := FromSecret(ctx, file, slog.New(log), PollEvery(time.Hour))
+		must(t, err)
+		write(t, file, "short\n")
+		time.Sleep(3*day + time.Minute)
+		synctest.Wait()
+		if n := log.count("ERROR the new peer secret cannot be used"); n != 1+3 {
+			t.Errorf("%d times, want once at the change and daily for 3 days:\n%s", n, log.text())
+		}
+		cancel()
+		tr.Close()
+	})
+}

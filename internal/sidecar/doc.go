@@ -1,3 +1,0 @@
-// Package sidecar runs one sidecar: it builds the parts from the configuration, connects them, and
-// stops them in order.
-package sidecar

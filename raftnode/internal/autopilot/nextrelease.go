@@ -1,0 +1,14 @@
+//go:build nextrelease
+
+package autopilot
+
+import (
+	"os"
+	"time"
+)
+
+func init() {
+	if day, err := time.ParseDuration(os.Getenv("TEST_RAISE_AFTER")); err == nil {
+		raiseAfter = day
+	}
+}

@@ -1,0 +1,167 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/server/config"
+)
+
+// frontend serves the API and what belongs to it over HTTP.
+type frontend struct {
+	cfg     config.Serve
+	log     *slog.Logger
+	api     *httpapi.API
+	keys    *keys.Ring           // nil: callers need no key
+	cert    *httpapi.Certificate // nil: the API does not use TLS
+	stop    context.CancelCauseFunc
+	servers []*http.Server
+}
+
+// listen opens the API's addresses, its Unix socket, the admin socket and the ops address, and
+// serves them. It also serves events, for other sidecars. It returns the URL of the API. After an
+// error, the caller must shut down the servers that have started.
+func (f *frontend) listen(events net.Listener, clients *httpapi.ConnLimit, ops int) (url string, err error) {
+	addresses, err := f.listenAPI()
+	f.serve(f.api.Handler(), clients, addresses...)
+	if err != nil {
+		return "", err
+	}
+	if socket := f.cfg.APISocket; socket != "" {
+		l, err := listenSocket(socket, apiSocketMode)
+		if err != nil {
+			return "", fmt.Errorf("open the API's socket: %w; choose another with --api-socket", err)
+		}
+		f.log.Info("serving the API", "socket", socket, "keys", f.keys.Len())
+		f.serve(f.api.SocketHandler(), clients, httpapi.Watch(l))
+	}
+	f.serve(f.api.PeerHandler(), nil, events)
+	if l, err := listenSocket(filepath.Join(f.cfg.DataDir, config.AdminSocket), adminSocketMode); err != nil {
+		f.log.Warn("administrators' calls are not available: their socket cannot be made", "err", err)
+	} else {
+		f.serve(f.api.AdminHandler(), nil, httpapi.Watch(l))
+	}
+	if addr := f.cfg.OpsAddr; addr != "" {
+		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
+		if err != nil {
+			return "", fmt.Errorf("open the ops address: %w; choose another with --ops-addr", err)
+		}
+		f.log.Info("serving probes and metrics", "addr", l.Addr().String())
+		f.serve(f.api.OpsHandler(), httpapi.NewConnLimit(ops, f.log), l)
+	}
+	return urlOf(addresses[0].Addr(), f.cert != nil), nil
+}
+
+// serve serves listeners in the background. An error that is not a shutdown stops the sidecar.
+func (f *frontend) serve(h http.Handler, limit *httpapi.ConnLimit, listeners ...net.Listener) {
+	s := httpapi.NewServer(h, f.log, limit)
+	f.servers = append(f.servers, s)
+	for _, l := range listeners {
+		go func() {
+			if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+				f.stop(fatalError{fmt.Errorf("serve HTTP on %s: %w", l.Addr(), err)})
+			}
+		}()
+	}
+}
+
+// urlOf returns the URL of an address, for people.
+func urlOf(addr net.Addr, secure bool) string {
+	host, port, _ := net.SplitHostPort(addr.String()) // an address of a listener has both
+	switch host {
+	case "127.0.0.1", "::1", "0.0.0.0", "::":
+		host = "localhost"
+	}
+	if secure {
+		return "https://" + net.JoinHostPort(host, port)
+	}
+	return "http://" + net.JoinHostPort(host, port)
+}
+
+// listenAPI opens the API's addresses. After an error it also returns the listeners that are open
+// already: their server closes them.
+func (f *frontend) listenAPI() (open []net.Listener, err error) {
+	listen := func(addr string) error {
+		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
+		if err != nil {
+			return fmt.Errorf("open the API: %w; choose another with --api-addr", err)
+		}
+		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
+		if f.cert != nil {
+			l = f.cert.Secure(l, f.log)
+		}
+		open = append(open, l)
+		return nil
+	}
+	for _, addr := range f.cfg.APIAddr {
+		if err := listen(addr); err != nil {
+			return open, err
+		}
+	}
+	var taken []netip.AddrPort
+	for _, l := range open {
+		at := l.Addr().(*net.TCPAddr).AddrPort()
+		taken = append(taken, netip.AddrPortFrom(at.Addr().Unmap(), at.Port()))
+	}
+	for _, other := range config.OtherLoopback(taken) {
+		err := listen(other.String())
+		if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT) {
+			continue // a machine without IPv6 lacks ::1
+		}
+		if err != nil {
+			return open, fmt.Errorf("%w: clients that call localhost may connect there", err)
+		}
+	}
+	return open, nil
+}
+
+// listenSocket opens a Unix socket at path, in place of that of a process that has ended. Other users could
+// connect before its mode is set, so it gets its name only after that. It stays when the sidecar stops.
+func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
+		return nil, fmt.Errorf("%s exists and is no socket: it is left alone", path)
+	}
+	conn, err := net.DialTimeout("unix", path, time.Second)
+	switch {
+	case err == nil:
+		return nil, errors.Join(
+			fmt.Errorf("somebody listens on %s: another sidecar, or this one's process before, which is still stopping", path),
+			conn.Close())
+	case !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("cannot tell whether a process listens on %s: %w", path, err)
+	}
+	setName := os.Rename
+	if errors.Is(err, fs.ErrNotExist) {
+		setName = os.Link // fails if another sidecar has made the socket meanwhile
+	}
+	private, err := os.MkdirTemp(filepath.Dir(path), "a") // short: a socket's path has about 100 bytes at most
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(private)
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(private, "s"), Net: "unix"})
+	if err != nil {
+		return nil, err
+	}
+	l.SetUnlinkOnClose(false) // it would look for the first name
+	if err := os.Chmod(l.Addr().String(), mode); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	if err := setName(l.Addr().String(), path); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}

@@ -1,0 +1,43 @@
+package server
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"syscall"
+	"testing"
+
+	"github.com/sidelock/sidelock/server/config"
+)
+
+// Clients that call localhost try both addresses. Another program at one of them would get API keys.
+func TestListenAPI_OneLoopbackAddress_TakesBoth(t *testing.T) {
+	listen := func(addr string) ([]net.Listener, error) {
+		f := frontend{cfg: config.Serve{APIAddr: []string{addr}}, log: slog.New(slog.DiscardHandler)}
+		open, err := f.listenAPI()
+		t.Cleanup(func() {
+			for _, l := range open {
+				l.Close()
+			}
+		})
+		return open, err
+	}
+	stranger, err := net.Listen("tcp", "[::1]:0")
+	if err != nil { // no IPv6: the API needs only the address that there is
+		if open, err := listen("127.0.0.1:0"); err != nil || len(open) != 1 {
+			t.Errorf("without IPv6: %v, %v", open, err)
+		}
+		return
+	}
+	defer stranger.Close()
+	_, port, _ := net.SplitHostPort(stranger.Addr().String())
+	if _, err := listen("127.0.0.1:" + port); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Errorf("beside a stranger at %s: %v", stranger.Addr(), err)
+	}
+	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {
+		open, err := listen(addr)
+		if err != nil || len(open) != 2 || open[0].Addr().(*net.TCPAddr).Port != open[1].Addr().(*net.TCPAddr).Port {
+			t.Errorf("%s: %v, %v", addr, open, err)
+		}
+	}
+}

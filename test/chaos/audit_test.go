@@ -1,0 +1,110 @@
+package chaos_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// asKey sends a request with an API key, and returns the answer.
+func asKey(t *testing.T, n *chaos.Node, key, method, target, body string) string {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.API+target, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("Authorization", "Bearer "+key)
+	resp, err := (&http.Client{Timeout: 10 * time.Second}).Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(answer)
+}
+
+// TestAuditLog_EachWayToALock_NamesCaller: whatever the client says of itself.
+func TestAuditLog_EachWayToALock_NamesCaller(t *testing.T) {
+	t.Parallel()
+	dir := chaos.ShortDir(t)
+	keys, file := filepath.Join(dir, "keys"), filepath.Join(dir, "audit")
+	write := func(text string) {
+		if err := os.WriteFile(keys, []byte("keys:\n"+text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(keyEntry("intern", oldKey))
+	n := chaos.Plan(t, 1, "--api-access-file", keys, "--audit-log", file).Nodes[0]
+	n.Start()
+	n.AwaitReady()
+	// wantLines waits for lines with each of these patterns, in their order.
+	wantLines := func(file string, lines ...string) {
+		t.Helper()
+		pattern := regexp.MustCompile("(?s)" + strings.Join(lines, ".*\n.*"))
+		chaos.Until(t, reloadedWithin, "lines in the audit log", func() error {
+			if log, err := os.ReadFile(file); err != nil || !pattern.Match(log) {
+				return fmt.Errorf("%v; no %q in\n%s", err, lines, log)
+			}
+			return nil
+		})
+	}
+
+	c, err := client.New("http://"+n.API, client.WithAPIKey(oldKey))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	lock, err := c.TryLock(t.Context(), "job.go", client.LockOptions{Owner: "payroll"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := lock.Release(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	by := `"node":"n1","key":"intern","from":"127.0.0.1",`
+	wantLines(file, `"granted",`+by+`"lock":"job.go","owner":"payroll","token":\d+}`, `"released",`+by+`"lock":"job.go"`)
+
+	asKey(t, n, oldKey, "POST", "/v1/locks?names=job.a,job.b&ttl=1m", "")
+	var session struct{ ID string }
+	if err := json.Unmarshal([]byte(asKey(t, n, oldKey, "PUT", "/v1/session/create", `{"TTL":"15s"}`)), &session); err != nil {
+		t.Fatal(err)
+	}
+	asKey(t, n, oldKey, "PUT", "/v1/kv/job/consul?acquire="+session.ID, "")
+	asKey(t, n, oldKey, "PUT", "/v1/session/destroy/"+session.ID, "")
+	wantLines(file, `"granted",`+by+`"lock":"job.a,job.b"`, `"granted",`+by+`"lock":"job:consul"`,
+		`"released",`+by+`"lock":"job:consul"`)
+
+	var held struct{ Token uint64 }
+	if err := json.Unmarshal([]byte(asKey(t, n, oldKey, "POST", "/v1/elections/job.x", "")), &held); err != nil {
+		t.Fatal(err)
+	}
+	force(n, "/v1/elections/job.x", held.Token).Want(t, 200)
+	asKey(t, n, oldKey, "PUT", "/v1/values/job.v?value=text", "")
+	asKey(t, n, oldKey, "DELETE", "/v1/values/job.v", "")
+	asKey(t, n, oldKey, "POST", "/v1/locks/ops", "")
+	asKey(t, n, newKey, "POST", "/v1/locks/job", "")
+	wantLines(file, `"granted",`+by+`"election":"job.x"`,
+		fmt.Sprintf(`"forced","node":"n1","uid":%d,"election":"job.x","owner":"n1","token":%d,"why":"%s"}`, os.Getuid(),
+			held.Token, because),
+		`"value_stored",`+by+`"lock":"job.v"`, `"value_deleted",`+by+`"lock":"job.v"`,
+		`"refused",`+by+`"call":"lock_acquire","name":"ops","code":"forbidden"`, `"refused","node":"n1","from":"127.0.0.1",.*"unauthenticated"`)
+
+	if err := os.Rename(file, file+".1"); err != nil {
+		t.Fatal(err)
+	}
+	write(keyEntry("job", newKey))
+	wantLines(file, `"keys_changed","node":"n1","ended":\["intern"\],"new":\["job"\]`)
+}

@@ -1,0 +1,39 @@
+package chaos_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testca"
+)
+
+// The connections that exist go on, so the group works until the first one breaks.
+func TestStatus_PeerCertificatesHaveEnded_IsNotHealthy(t *testing.T) {
+	t.Parallel()
+	f := files{t, t.TempDir()}
+	own := f.certificate(testca.New(t), "own", "prod", testca.Until(time.Now().Add(15*time.Second)))
+	g := chaos.Plan(t, 3, own...)
+	for _, n := range g.Nodes {
+		n.Start()
+	}
+	g.AwaitReady()
+	status := func() chaos.Ran { return g.Nodes[0].Run("status", "--server", g.Nodes[0].API) }
+	soon := "note: n1: the certificate in " + f.dir + "/own.crt ends on"
+	if ran := status(); ran.Code != 0 || !strings.Contains(ran.Stdout, soon) {
+		t.Errorf("before the end: %+v", ran)
+	}
+	chaos.Until(t, 40*time.Second, "all three certificates to be reported", func() error {
+		ran := status()
+		named := func(n *chaos.Node) bool {
+			return strings.Contains(ran.Stdout, n.Name+": the certificate in "+f.dir+"/own.crt ended on")
+		}
+		if ran.Code != 3 || slices.ContainsFunc(g.Nodes, func(n *chaos.Node) bool { return !named(n) }) {
+			return fmt.Errorf("exit code %d: %s", ran.Code, ran.Stdout)
+		}
+		return nil
+	})
+}

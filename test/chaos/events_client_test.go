@@ -1,0 +1,91 @@
+package chaos_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+func clientOf(t *testing.T, n *chaos.Node) *client.Client {
+	t.Helper()
+	c, err := client.New("http://" + n.API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// TestEvents_SidecarRestarts_AreComplete follows what happens through a sidecar that is killed in
+// between.
+func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	watched, worker := g.Nodes[0], clientOf(t, g.Nodes[1])
+	events := make(chan admin.Event, 100)
+	feed := admin.New(clientOf(t, watched))
+	var all sync.WaitGroup
+	all.Go(func() {
+		for e, err := range feed.Events(ctx, admin.EventsOptions{Kind: client.KindLock, Prefix: "seen"}) {
+			if err != nil {
+				t.Error(err)
+			}
+			events <- e
+		}
+	})
+	next := func() admin.Event {
+		select {
+		case e := <-events:
+			return e
+		case <-ctx.Done():
+			t.Fatal("no event")
+			return admin.Event{}
+		}
+	}
+	if e := next(); e.Event != "state" || e.More || len(e.Locks) != 0 {
+		t.Fatalf("%+v", e)
+	}
+	turn := func(i int) uint64 {
+		l, err := worker.TryLock(ctx, fmt.Sprint("seen-", i), client.LockOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := l.Release(ctx); err != nil {
+			t.Fatal(err)
+		}
+		return l.Token()
+	}
+	want := func(i int, token uint64) {
+		for _, what := range []string{"granted", "released", "freed"} {
+			e := next()
+			if e.Event == "state" {
+				t.Fatalf("a new state, though all is remembered: %+v", e)
+			}
+			if what == "freed" && e.Event != what {
+				return
+			}
+			if e.Event != what || e.Name != fmt.Sprint("seen-", i) || *e.Token != token {
+				t.Fatalf("%+v, want %s of %d with token %d", e, what, i, token)
+			}
+			if what == "released" {
+				return
+			}
+		}
+	}
+	want(0, turn(0))
+	watched.Kill()
+	token := turn(1)
+	watched.Start()
+	want(1, token)
+	want(2, turn(2))
+	cancel()
+	all.Wait()
+}

@@ -1,0 +1,40 @@
+package chaos_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// TestLimits_ChangedByFollower_HoldAfterRestart changes the limits through a sidecar that is not the Raft
+// leader. Locks with shorter TTLs stay, and restarted sidecars ignore their own flags.
+func TestLimits_ChangedByFollower_HoldAfterRestart(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3, "--max-leases", "500")
+	follower := g.Others(g.Leader())[0]
+	want := func(says string, args ...string) {
+		t.Helper()
+		ran := follower.Run(append([]string{"limits", "--data-dir", follower.Dir}, args...)...)
+		if got := strings.Join(strings.Fields(ran.Stdout), " "); ran.Code != 0 || got != "LIMIT VALUE "+says {
+			t.Errorf("%v: exit code %d, %s%s", args, ran.Code, got, ran.Stderr)
+		}
+	}
+	want("max-leases 500 max-state-mib 32 min-ttl 1s")
+	held := follower.Post("/v1/leases", "ttl", "4s").Want(t, 201).Body
+	want("max-leases 500 max-state-mib 64 min-ttl 5s", "--max-state-mib", "64", "--min-ttl", "5s")
+	follower.Put("/v1/leases/"+held.Lease).Want(t, 200)
+	follower.Post("/v1/leases", "ttl", "4s", "lease", held.Lease).Want(t, 200)
+	follower.Post("/v1/locks/new", "ttl", "4s").Want(t, 400, "invalid_ttl")
+
+	for _, n := range g.Nodes {
+		n.Kill()
+	}
+	for _, n := range g.Nodes {
+		n.Start()
+	}
+	g.AwaitReady()
+	want("max-leases 500 max-state-mib 64 min-ttl 5s")
+	follower.Post("/v1/locks/new", "ttl", "4s").Want(t, 400, "invalid_ttl")
+	follower.Post("/v1/locks/new", "ttl", "5s").Want(t, 201)
+}

@@ -1,0 +1,60 @@
+package chaos_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// fullPipe makes a pipe for a node's log that is full, and that nobody reads. It returns the
+// reader's end.
+func fullPipe(t *testing.T, n *chaos.Node) *os.File {
+	t.Helper()
+	path := filepath.Join(filepath.Dir(n.Dir), n.Name+".pipe")
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	fd, err := syscall.Open(path, syscall.O_RDWR|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for err == nil {
+		_, err = syscall.Write(fd, make([]byte, 4096))
+	}
+	if !errors.Is(err, syscall.EAGAIN) {
+		t.Fatal(err)
+	}
+	n.LogTo(path)
+	return os.NewFile(uintptr(fd), path)
+}
+
+// A log collector that hangs fills the pipe of each sidecar's log, the Raft leader's among them.
+func TestLog_NobodyReads_ServiceGoesOn(t *testing.T) {
+	t.Parallel()
+	g := chaos.Plan(t, 3)
+	var pipes []*os.File
+	for _, n := range g.Nodes {
+		pipes = append(pipes, fullPipe(t, n))
+		n.Start()
+	}
+	g.AwaitReady()
+	follower := g.Others(g.Leader())[0]
+	follower.Terminate()
+	wantStopped(t, follower)
+	follower.Start()
+	follower.AwaitReady()
+	for _, n := range g.Nodes {
+		n.Post("/v1/locks/"+n.Name, "ttl", "1h").Want(t, 201)
+	}
+	for _, p := range pipes { // now the reader has gone for good
+		p.Close()
+	}
+	for _, n := range g.Nodes {
+		n.Signal(syscall.SIGHUP)
+		n.Post("/v1/locks/after-"+n.Name, "ttl", "1s").Want(t, 201)
+	}
+}

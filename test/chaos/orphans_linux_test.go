@@ -1,0 +1,47 @@
+package chaos_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// A sidecar gets children that it has not started: orphans, if it is the first process of a container,
+// and those of an entry point that becomes the sidecar, as here.
+func TestServe_ChildOfEntryPointEnds_LeavesNoZombie(t *testing.T) {
+	t.Parallel()
+	n := chaos.Plan(t, 1).Nodes[0]
+	dir := filepath.Dir(n.Dir)
+	n.Program = filepath.Join(dir, "entrypoint")
+	script := "#!/bin/sh\nsleep 600 &\necho $! >" + dir + "/child\nexec " + chaos.Binary() + ` "$@"` + "\n"
+	if err := os.WriteFile(n.Program, []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	n.Start()
+	n.AwaitReady()
+	line, err := os.ReadFile(dir + "/child")
+	if err != nil {
+		t.Fatal(err)
+	}
+	child, err := strconv.Atoi(strings.TrimSpace(string(line)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Kill(child, syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	chaos.Until(t, 10*time.Second, "the child to leave no zombie", func() error {
+		if _, err := os.Stat("/proc/" + strconv.Itoa(child)); !errors.Is(err, fs.ErrNotExist) {
+			return errors.New("it is still there")
+		}
+		return nil
+	})
+}

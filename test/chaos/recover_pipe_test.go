@@ -1,0 +1,34 @@
+package chaos_test
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// As in `sidelock recover --yes | head -1`.
+func TestRecover_ReaderLeaves_IsFinished(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	n := g.Nodes[0]
+	for _, n := range g.Nodes {
+		n.Kill()
+	}
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader.Close()
+	defer writer.Close()
+	cmd := exec.Command(chaos.Binary(), "recover", "--yes", "--data-dir", n.Dir)
+	cmd.Stdout = writer
+	if err := cmd.Run(); err != nil {
+		t.Errorf("recover: %v", err)
+	}
+	if r := n.Run("recover", "--show", "--data-dir", n.Dir); !strings.Contains(r.Stdout, "is a group of one") {
+		t.Errorf("nothing was recovered:\n%s%s", r.Stdout, r.Stderr)
+	}
+}

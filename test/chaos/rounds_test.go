@@ -1,0 +1,49 @@
+package chaos_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// TestRounds_MachinesComeLater_TellTheResult runs a nightly job on three machines, also after a night
+// without the group.
+func TestRounds_MachinesComeLater_TellTheResult(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	run := func(at int, round string, job string) chaos.Ran {
+		n := g.Nodes[at]
+		return n.Run("run", "--server", n.API, "--lock", "nightly", "--round", round, "--", "sh", "-c", job)
+	}
+	want := func(got chaos.Ran, code int, printed, said string) {
+		t.Helper()
+		if got.Code != code || got.Stdout != printed || !strings.Contains(got.Stderr, said) || said == "" && got.Stderr != "" {
+			t.Errorf("%+v, want exit code %d, %q and %q", got, code, printed, said)
+		}
+	}
+	const again = "echo again"
+
+	want(run(0, "monday", "echo sent; exit 3"), 3, "sent\n", "")
+	want(run(0, "monday", again), 75, "", "nightly: monday failed on ") // a supervisor tries again
+	want(run(1, "monday", again), 75, "", " (exit code 3), and is not run again\n")
+
+	want(run(0, "tuesday", "echo sent"), 0, "sent\n", "")
+	want(run(1, "tuesday", again), 0, "", "nightly: tuesday is done (") // the machine was off
+
+	for _, n := range g.Nodes {
+		n.Kill()
+	}
+	g.Nodes[0].Start()
+	ran := make(chan chaos.Ran)
+	go func() { ran <- run(0, "wednesday", "echo sent") }() // without a majority
+	g.Nodes[1].Start()
+	g.Nodes[2].Start()
+	if got := <-ran; got.Code != 0 || got.Stdout != "sent\n" {
+		t.Errorf("after the outage: %+v", got)
+	}
+	want(run(1, "tuesday", again), 0, "", "nightly: tuesday is done\n")
+
+	g.Nodes[0].Post("/v1/locks/nightly", "round", "thursday", "ttl", "1s", "owner", "web-0:17").Want(t, 201)
+	want(run(1, "thursday", again), 75, "", "nightly: thursday was begun on web-0, and did not end\n")
+}

@@ -1,0 +1,146 @@
+package chaos_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// failures is how often each failure of a table is measured.
+const failures = 5
+
+// TestTable_TwoRegions measures the table of docs/decide.md. Each sidecar is in a region of its own.
+// Links delay bytes and the set-up of connections, but not the refusal of one. They lose no packets, and
+// there is no TLS, whose handshake would add a round trip to each new connection.
+func TestTable_TwoRegions(t *testing.T) {
+	chaos.LeaveToLong(t)
+	var rows strings.Builder
+	for _, c := range []struct {
+		roundTrip time.Duration
+		timing    string
+	}{{40 * time.Millisecond, "lan"}, {40 * time.Millisecond, "wan"}, {160 * time.Millisecond, "wan"}} {
+		t.Run(fmt.Sprint(c.roundTrip, " ", c.timing), func(t *testing.T) {
+			g := chaos.StartLinked(t, 3, "--raft-timing", c.timing)
+			separate := func() {
+				for _, n := range g.Nodes {
+					for _, other := range g.Others(n) {
+						g.Links.Delay(n.Name, other.Name, c.roundTrip/2)
+					}
+				}
+			}
+			separate()
+			locks := 0
+			grant := func(n *chaos.Node) time.Duration { // takes a new lock
+				locks++
+				began := time.Now()
+				chaos.Until(t, 15*time.Second, "a grant", func() error {
+					a := n.Post(fmt.Sprint("/v1/locks/new-", locks), "ttl", "1h", "lease", ownLease(locks))
+					if a.Status != 201 && a.Status != 200 {
+						return fmt.Errorf("%s", a)
+					}
+					return nil
+				})
+				return time.Since(began)
+			}
+			leader := g.Leader()
+			held := leader.Post("/v1/locks/job", "ttl", "1h", "owner", "me").Want(t, 201).Body
+			var near, far, killed, cutOff []time.Duration
+			for range 11 {
+				near, far = append(near, grant(leader)), append(far, grant(g.Others(leader)[0]))
+			}
+			for range failures {
+				for _, cut := range []bool{false, true} {
+					chaos.Until(t, time.Minute, "a group that survives a failure", func() error {
+						leader = g.Leader()
+						if a := leader.Get("/v1/cluster"); a.Body.Tolerance != 1 {
+							return fmt.Errorf("%s", a)
+						}
+						return nil
+					})
+					other := g.Others(leader)[0]
+					if cut {
+						g.Links.Isolate(leader.Name)
+						cutOff = append(cutOff, grant(other))
+						g.Links.HealAll()
+						separate()
+					} else {
+						leader.Kill()
+						killed = append(killed, grant(other)+c.roundTrip) // the leader's port refuses at once
+						leader.Start()
+					}
+					wantHolder(t, other, "job", "me", held.Token)
+				}
+			}
+			slices.Sort(near)
+			slices.Sort(far)
+			fmt.Fprintf(&rows, "| %d ms | %d or %d ms | `%s` | %.1f to %.1f s | %.1f to %.1f s |\n",
+				c.roundTrip.Milliseconds(), near[len(near)/2].Milliseconds(), far[len(far)/2].Milliseconds(), c.timing,
+				slices.Min(killed).Seconds(), slices.Max(killed).Seconds(),
+				slices.Min(cutOff).Seconds(), slices.Max(cutOff).Seconds())
+		})
+	}
+	t.Logf("docs/decide.md:\n%s", &rows)
+}
+
+// holderRole is set in the process of a holder, to the address of its sidecar.
+const holderRole = "SIDELOCK_TEST_HOLDER"
+
+// holderMain holds a lock through the Go client until it is lost.
+func holderMain(sidecar string) error {
+	c, err := client.New(sidecar)
+	if err != nil {
+		return err
+	}
+	lock, err := c.Lock(context.Background(), "job", client.LockOptions{})
+	if err != nil {
+		return err
+	}
+	fmt.Println(`{"event":"held"}`)
+	<-lock.Context().Done()
+	fmt.Println(`{"event":"lost"}`)
+	return nil
+}
+
+// TestTable_LostLock measures the row of sidelock in docs/comparison.md. First only the sidecar of the
+// holder is paused, then the holder too, each until another has the lock.
+func TestTable_LostLock(t *testing.T) {
+	chaos.LeaveToLong(t)
+	g := chaos.Start(t, 3)
+	var before, after []time.Duration
+	for range failures {
+		for _, machine := range []bool{false, true} {
+			n := g.Others(g.Leader())[0]
+			holder := startApplication(t, fmt.Sprintf("exec env %s=http://%s %s", holderRole, n.API, os.Args[0]))
+			holder.await("held")
+			next := g.Others(n)[0].Hold("/v1/locks/job").Begun(t)
+			next.Await(10*time.Second, "queued")
+			n.Pause()
+			if machine {
+				holder.signal(syscall.SIGSTOP)
+			}
+			granted := next.Await(30*time.Second, "held").At
+			resumed := time.Now()
+			n.Resume()
+			holder.signal(syscall.SIGCONT)
+			lost := holder.await("lost").At
+			if machine {
+				after = append(after, lost.Sub(resumed))
+			} else if before = append(before, granted.Sub(lost)); !lost.Before(granted) {
+				t.Errorf("the holder learned of its loss %s after the next grant", lost.Sub(granted))
+			}
+			next.Close()
+		}
+	}
+	t.Logf("docs/comparison.md:\n| sidelock | %d to %d ms *before* the next holder began, when the sidecar of the holder hung. "+
+		"After a pause of the whole machine: %d to %d ms after it continued |",
+		slices.Min(before).Milliseconds(), slices.Max(before).Milliseconds(),
+		slices.Min(after).Milliseconds(), slices.Max(after).Milliseconds())
+}

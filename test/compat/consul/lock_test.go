@@ -1,0 +1,124 @@
+package consul
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// options make faults short: the shortest TTL, and hardly any lock-delay.
+var options = api.LockOptions{Key: key, SessionTTL: ttl.String(), LockDelay: time.Millisecond}
+
+// TestLock_Faults_HaveOneHolderAtATime has three clients, each beside a sidecar of its own, contend
+// for one lock.
+func TestLock_Faults_HaveOneHolderAtATime(t *testing.T) {
+	for name, test := range map[string]func(*testing.T, *chaos.Group, *beliefs){
+		"released": func(t *testing.T, _ *chaos.Group, b *beliefs) {
+			for range 3 {
+				close(b.next(takeover).release)
+			}
+		},
+		"holder killed": func(t *testing.T, _ *chaos.Group, b *beliefs) {
+			b.next(takeover).kill()
+			b.next(takeover)
+		},
+		"its sidecar killed": func(t *testing.T, _ *chaos.Group, b *beliefs) {
+			c := b.next(takeover)
+			c.node.Kill()
+			c.hears(time.Second)
+			b.next(takeover)
+		},
+		"Raft leader killed": func(t *testing.T, g *chaos.Group, b *beliefs) {
+			c := b.next(takeover)
+			g.Leader().Kill()
+			select {
+			case <-c.lost:
+				t.Error("the holder lost the lock with the Raft leader")
+			case <-time.After(ttl + 2*time.Second):
+			}
+			close(c.release)
+			b.next(takeover)
+		},
+		"network cut": func(t *testing.T, g *chaos.Group, b *beliefs) {
+			c := b.next(takeover)
+			g.Links.Isolate(c.node.Name)
+			c.hears(ttl + time.Second)
+			b.next(takeover)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := chaos.StartLinked(t, 3)
+			nodes := g.Nodes
+			if name == "Raft leader killed" {
+				nodes = g.Others(g.Leader())
+			}
+			test(t, g, contend(t, nodes, options))
+		})
+	}
+}
+
+// TestLock_SidecarRestarts_VaultKeepsIt uses the options of Vault's ha_storage "consul".
+func TestLock_SidecarRestarts_VaultKeepsIt(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	vault := api.LockOptions{Key: "vault/core/lock", Value: []byte("some-uuid"),
+		SessionName: "Vault Lock", SessionTTL: "15s", LockWaitTime: 15 * time.Second, MonitorRetries: 5}
+	b := contend(t, g.Nodes[:1], vault)
+	c := b.next(takeover)
+	c.node.Kill()
+	c.node.Start()
+	select {
+	case <-c.lost:
+		t.Error("the holder lost the lock although its sidecar came back at once")
+	case <-time.After(12 * time.Second):
+	}
+	pair, _, err := client(t, g.Nodes[1]).KV().Get(vault.Key, nil)
+	if err != nil || pair == nil || string(pair.Value) != "some-uuid" || pair.Session == "" {
+		t.Errorf("another Vault reads %+v, %v", pair, err)
+	}
+}
+
+func client(t *testing.T, n *chaos.Node) *api.Client {
+	t.Helper()
+	c, err := api.NewClient(&api.Config{Address: n.API})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestSession_RenewedThroughAnotherSidecar_IsTheSame(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 2)
+	here, there := client(t, g.Nodes[0]), client(t, g.Nodes[1])
+	want := api.SessionEntry{Name: "a name", TTL: "10s", Behavior: "delete", LockDelay: 3 * time.Second}
+	id, _, err := here.Session().Create(&want, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, _, err := there.Session().Renew(id, nil)
+	if err != nil || s == nil {
+		t.Fatalf("renewed: %+v, %v", s, err)
+	}
+	want.ID, want.Node, want.NodeChecks = id, "n1", []string{"serfHealth"}
+	want.CreateIndex = s.CreateIndex
+	if !reflect.DeepEqual(s, &want) || s.CreateIndex == 0 {
+		t.Errorf("renewed: %+v, want %+v", s, want)
+	}
+	if name, err := there.Agent().NodeName(); err != nil || name != "n2" { // as consul lock asks first
+		t.Errorf("the node is called %q, %v", name, err)
+	}
+	if _, err := there.Session().Destroy(id, nil); err != nil {
+		t.Error(err)
+	}
+	if s, _, err := here.Session().Renew(id, nil); s != nil || err != nil {
+		t.Errorf("renewed after its end: %+v, %v", s, err)
+	}
+	if s, _, err := here.Session().Info(id, nil); s != nil || err != nil {
+		t.Errorf("described after its end: %+v, %v", s, err)
+	}
+}

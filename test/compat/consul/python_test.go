@@ -1,0 +1,71 @@
+package consul
+
+import (
+	"net"
+	"os/exec"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// python is the interpreter for which Debian's package python3-consul is installed.
+const python = "/usr/bin/python3"
+
+// program is a leader election as python-consul's users write it, and what it must see.
+const program = `
+import consul, sys
+
+c = consul.Consul(host=sys.argv[1], port=int(sys.argv[2]))
+other = consul.Consul(host=sys.argv[1], port=int(sys.argv[2]))
+mine = c.session.create(name='mine', ttl=10, behavior='delete', lock_delay=0)
+theirs = other.session.create(name='theirs', ttl=10)
+
+index, data = c.kv.get('service/leader')
+assert data is None, data
+assert c.kv.put('service/leader', 'me', acquire=mine) is True
+assert other.kv.put('service/leader', 'them', acquire=theirs) is False
+index, data = other.kv.get('service/leader')
+assert data['Value'] == b'me' and data['Session'] == mine, data
+assert c.session.renew(mine)['TTL'] == '10s'
+again, data = other.kv.get('service/leader', index=index, wait='1s')
+assert again == index and data['Session'] == mine, (again, data)
+
+assert c.kv.put('service/config', 'one', cas=0) is True
+assert c.kv.put('service/config', 'two', cas=0) is False
+index, data = c.kv.get('service/', recurse=True)
+assert [(e['Key'], e['Value'], e.get('Session')) for e in data] == [
+    ('service/config', b'one', None), ('service/leader', b'me', mine)], data
+assert c.kv.put('service/config', 'two', cas=data[0]['ModifyIndex']) is True
+assert other.kv.get('service/', keys=True)[1] == ['service/config', 'service/leader']
+assert c.kv.delete('service/config') is True
+
+index = other.kv.get('service/leader')[0]
+assert c.kv.put('service/leader', 'me', release=theirs) is False
+assert c.kv.put('service/leader', 'me', release=mine) is True
+gone, data = other.kv.get('service/leader', index=index, wait='5s')
+assert gone != index and data is None, (gone, data)
+assert other.kv.put('service/leader', 'them', acquire=theirs) is True
+assert other.session.destroy(theirs) is True
+assert c.kv.put('service/leader', 'me', acquire=mine) is False, 'the lock-delay'
+assert c.session.destroy(mine) is True
+try:
+    c.session.renew(mine)
+    raise AssertionError('renewed after its end')
+except consul.NotFound:
+    pass
+`
+
+func TestPython_LeaderElection_Works(t *testing.T) {
+	t.Parallel()
+	chaos.Need(t, python)
+	if err := exec.Command(python, "-I", "-c", "import consul").Run(); err != nil {
+		chaos.Lacking(t, "python3-consul")
+	}
+	host, port, err := net.SplitHostPort(chaos.Start(t, 1).Nodes[0].API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.CommandContext(t.Context(), python, "-I", "-c", program, host, port).CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

@@ -1,0 +1,116 @@
+package consul
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/consul/api"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+func TestKV_Values_AreKept(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 2)
+	kv, there := client(t, g.Nodes[0]).KV(), client(t, g.Nodes[1]).KV()
+	pair := &api.KVPair{Key: "app/a", Value: []byte("1\x00\xff"), Flags: 42}
+	if _, err := kv.Put(pair, nil); err != nil {
+		t.Fatal(err)
+	}
+	got, _, err := there.Get("app/a", nil)
+	if err != nil || got == nil || string(got.Value) != string(pair.Value) || got.Flags != 42 {
+		t.Fatalf("%+v, %v", got, err)
+	}
+	got.Value = []byte("2")
+	for _, want := range []bool{true, false} { // the index is that of the first value
+		if done, _, err := there.CAS(got, nil); done != want || err != nil {
+			t.Errorf("written with cas: %v, %v", done, err)
+		}
+	}
+	if _, err := kv.Put(&api.KVPair{Key: "app/b/c"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	keys, _, err := there.Keys("app/", "/", nil)
+	if want := []string{"app/a", "app/b/"}; err != nil || !reflect.DeepEqual(keys, want) {
+		t.Errorf("keys %q, %v", keys, err)
+	}
+	if other, _, err := kv.Get("app/straße x", nil); other != nil || err != nil { // as Traefik asks first
+		t.Errorf("a key that cannot be: %+v, %v", other, err)
+	}
+	if _, _, _, err := kv.Txn(api.KVTxnOps{{Verb: api.KVSet, Key: "t"}}, nil); err == nil ||
+		!strings.Contains(err.Error(), "sidelock has no transactions") {
+		t.Errorf("a transaction: %v", err)
+	}
+	if _, err := kv.DeleteTree("app/", nil); err != nil {
+		t.Error(err)
+	}
+	if list, _, err := there.List("app/", nil); len(list) != 0 || err != nil {
+		t.Errorf("after the end: %+v, %v", list, err)
+	}
+}
+
+func TestKV_ListWithIndex_WaitsForAChange(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 2)
+	kv, there := client(t, g.Nodes[0]).KV(), client(t, g.Nodes[1]).KV()
+	_, before, err := there.List("app/", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	time.AfterFunc(time.Second, func() {
+		if _, err := kv.Put(&api.KVPair{Key: "app/a"}, nil); err != nil {
+			t.Error(err)
+		}
+	})
+	began := time.Now()
+	list, _, err := there.List("app/", &api.QueryOptions{WaitIndex: before.LastIndex, WaitTime: time.Minute})
+	if took := time.Since(began); err != nil || len(list) != 1 || took < time.Second || took > 30*time.Second {
+		t.Errorf("%+v, %v after %v", list, err, took)
+	}
+}
+
+// TestSemaphore_ThreeContenders_TwoHold releases one place for the third.
+func TestSemaphore_ThreeContenders_TwoHold(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	var all []*api.Semaphore
+	for _, n := range g.Nodes {
+		s, err := client(t, n).SemaphoreOpts(&api.SemaphoreOptions{Prefix: "app/slots", Limit: 2, SessionTTL: ttl.String()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, s)
+	}
+	for _, s := range all[:2] {
+		if lost, err := s.Acquire(nil); lost == nil || err != nil {
+			t.Fatal(err)
+		}
+	}
+	third := make(chan error, 1)
+	go func() { _, err := all[2].Acquire(nil); third <- err }()
+	select {
+	case err := <-third:
+		t.Fatalf("a third one holds: %v", err)
+	case <-time.After(2 * time.Second):
+	}
+	if err := all[0].Release(); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case err := <-third:
+		if err != nil {
+			t.Error(err)
+		}
+	case <-time.After(takeover):
+		t.Fatal("the third one did not get the place that was released")
+	}
+	for _, s := range all[1:] {
+		if err := s.Release(); err != nil {
+			t.Error(err)
+		}
+	}
+	if err := all[0].Destroy(); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,128 @@
+package compat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// schedulerRole is set in the process of a scheduler, to the address of its sidecar.
+const schedulerRole = "SIDELOCK_TEST_SCHEDULER"
+
+// schedulerMain runs a job that records its begin and its end in a file, until standard input ends.
+func schedulerMain(sidecar, name, record string) {
+	c, err := client.New(sidecar)
+	if err != nil {
+		log.Fatal(err)
+	}
+	file, err := os.OpenFile(record, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		cancel()
+	}()
+	err = RunOnLeader(ctx, c, func() {
+		fmt.Fprintln(file, name, "begins")
+		<-time.After(300 * time.Millisecond)
+		fmt.Fprintln(file, name, "ends")
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// startScheduler starts a scheduler beside a sidecar, and returns a function that kills it.
+func startScheduler(t *testing.T, n *chaos.Node, record string) (kill func()) {
+	t.Helper()
+	cmd := exec.Command(os.Args[0], n.Name, record)
+	cmd.Env = append(os.Environ(), schedulerRole+"=http://"+n.API)
+	cmd.Stderr = os.Stderr
+	input, err := cmd.StdinPipe() // it ends with this process
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = input.Close()
+		_ = cmd.Wait()
+	})
+	return func() { _ = cmd.Process.Kill() }
+}
+
+// jobs returns the number of jobs that each scheduler has ended. It fails the test if two run at
+// once. killed is a scheduler whose last job has no end.
+func jobs(t *testing.T, record, killed string) map[string]int {
+	t.Helper()
+	text, err := os.ReadFile(record)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		t.Fatal(err)
+	}
+	ended, running := map[string]int{}, ""
+	for line := range strings.Lines(string(text)) {
+		name, what, _ := strings.Cut(strings.TrimSpace(line), " ")
+		switch {
+		case what == "ends":
+			ended[name]++
+			running = ""
+		case running != "" && running != killed:
+			t.Fatalf("%s begins while %s runs the job:\n%s", name, running, text)
+		default:
+			running = name
+		}
+	}
+	return ended
+}
+
+// TestElector_LeaderKilled_JobGoesOn runs a gocron scheduler beside each of three sidecars, and
+// then ends the scheduler that leads together with its sidecar, as the failure of a machine does.
+func TestElector_LeaderKilled_JobGoesOn(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	record := filepath.Join(t.TempDir(), "jobs")
+	kill := map[*chaos.Node]func(){}
+	for _, n := range g.Nodes {
+		kill[n] = startScheduler(t, n, record)
+	}
+	var leader *chaos.Node
+	chaos.Until(t, 20*time.Second, "two standbys, and two jobs on the leader", func() error {
+		a := g.Nodes[0].Get("/v1/elections/reports")
+		ended := jobs(t, record, "")
+		for _, n := range g.Nodes {
+			if ended[n.Name] >= 2 {
+				leader = n
+			}
+		}
+		if leader == nil || len(ended) != 1 || a.Status != 200 || len(a.Body.Candidates) != 2 {
+			return fmt.Errorf("%v; %s", ended, a)
+		}
+		return nil
+	})
+
+	kill[leader]()
+	leader.Kill()
+	killed := time.Now()
+	chaos.Until(t, 20*time.Second, "another scheduler to run the job", func() error {
+		ended := jobs(t, record, leader.Name)
+		if delete(ended, leader.Name); len(ended) != 1 {
+			return fmt.Errorf("%v", ended)
+		}
+		return nil
+	})
+	t.Logf("a job ended %s after the leader was killed", time.Since(killed).Round(time.Millisecond))
+}

@@ -1,0 +1,101 @@
+package compat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// jobLocker makes a locker for the jobs of one scheduler.
+func jobLocker(t *testing.T, n *chaos.Node) JobLocker {
+	t.Helper()
+	c, err := client.New("http://" + n.API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return JobLocker{c}
+}
+
+// TestJobLocker_SlowClock_JobRunsOnce has the clock of a second scheduler reach the time of a job
+// when the first scheduler has done it.
+func TestJobLocker_SlowClock_JobRunsOnce(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	outcomes := make(chan error, 10)
+	schedule := func(job string) error {
+		scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(jobLocker(t, n)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = scheduler.NewJob(
+			gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()),
+			gocron.NewTask(func() { outcomes <- nil }),
+			gocron.WithName(job),
+			gocron.WithEventListeners(gocron.AfterLockError(func(_ uuid.UUID, _ string, err error) { outcomes <- err })),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		scheduler.Start()
+		defer scheduler.Shutdown() // waits for the release of the lock
+		return <-outcomes
+	}
+	inOneMinute(t, func(job string) error {
+		if err := schedule(job); err != nil {
+			return err
+		}
+		if err := schedule(job); !errors.Is(err, client.ErrRoundDone) {
+			return fmt.Errorf("the second scheduler got %v", err)
+		}
+		return nil
+	})
+}
+
+// inOneMinute fails the test if f does, unless another minute has begun meanwhile. Then it calls f again,
+// with the name of another job.
+func inOneMinute(t *testing.T, f func(job string) error) {
+	t.Helper()
+	for try := 0; ; try++ {
+		began := time.Now().Round(time.Minute)
+		err := f(fmt.Sprint("report", try))
+		if time.Now().Round(time.Minute).Equal(began) {
+			if err != nil {
+				t.Error(err)
+			}
+			return
+		}
+	}
+}
+
+func TestJobLocker_ContextEnded_UnlockReleases(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	first, second := jobLocker(t, n), jobLocker(t, n)
+	inOneMinute(t, func(job string) error {
+		lock, err := first.Lock(t.Context(), job)
+		if err != nil {
+			return err
+		}
+		if _, err := second.Lock(t.Context(), job); !errors.Is(err, client.ErrHeld) {
+			return fmt.Errorf("while another scheduler works: %v", err)
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := lock.Unlock(ended); err != nil {
+			return err
+		}
+		if _, err := second.Lock(t.Context(), job); !errors.Is(err, client.ErrRoundDone) {
+			return fmt.Errorf("after the release: %v", err)
+		}
+		return nil
+	})
+}

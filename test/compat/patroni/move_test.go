@@ -1,0 +1,74 @@
+package patroni
+
+import (
+	"errors"
+	"net/http"
+	"os/exec"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// TestPatroni_MovesFromEtcd_ClientsKeepWriting follows the steps of docs/postgresql.md.
+func TestPatroni_MovesFromEtcd_ClientsKeepWriting(t *testing.T) {
+	if !*withEtcd {
+		t.Skip("takes minutes: give -etcd")
+	}
+	chaos.Need(t, "patroni", "patronictl")
+	t.Parallel()
+	c := startCluster(t, etcd(t))
+	primary, _ := c.awaitHealthy()
+	c.control("pause", "--wait")
+	began := time.Now()
+	for _, m := range c.machines {
+		m.quit(database)
+	}
+	c.store = sidelock
+	for _, m := range c.machines {
+		m.signal(syscall.SIGKILL, member)
+		m.wipe()
+		m.commands[member] = sidelock.command(m, c.machines)
+		m.start(member)
+		c.configure(m)
+	}
+	primary.start(database)
+	chaos.UntilSeldom(t, healthyWithin, "the primary to have the lock", primary.leads)
+	for _, m := range c.machines {
+		if m != primary {
+			m.start(database)
+		}
+	}
+	c.awaitHealthy()
+	c.control("resume", "--wait")
+	if now, _ := c.awaitHealthy(); now != primary {
+		t.Errorf("the primary was %s, and is %s", primary.name, now.name)
+	}
+	if gap := c.rows.gap(began); gap > answerIn {
+		t.Errorf("no row was written for %v", gap)
+	}
+}
+
+// control runs patronictl for the cluster.
+func (c *cluster) control(command string, args ...string) {
+	c.Helper()
+	config := c.machines[0].path(database) + ".yml"
+	ctl := exec.Command("patronictl", append([]string{"-c", config, command, "main"}, args...)...)
+	if out, err := ctl.CombinedOutput(); err != nil {
+		c.Fatalf("patronictl %s: %v\n%s", command, err, out)
+	}
+}
+
+// leads asks Patroni whether it holds the lock of the primary.
+func (m *machine) leads() error {
+	resp, err := http.Get("http://" + m.rest + "/leader")
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
+	}
+	return nil
+}

@@ -1,0 +1,70 @@
+package patroni
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// store is a program in which Patroni keeps who leads. Each machine runs a member.
+type store struct {
+	name    string
+	command func(m *machine, all []*machine) []string // of a member
+	section func(m *machine, all []*machine) string   // of Patroni's configuration
+	// refusesEmpty means that Patroni refuses the members after they have lost their disks, until it restarts: their
+	// cluster ID is the same, and their Raft term is lower.
+	refusesEmpty bool
+	// revokesEarly means that a member that wakes up from a pause can revoke the lease of the new primary. Rows are
+	// lost then: see findings/etcd-woken-leader-revokes-renewed-lease.sh.
+	revokesEarly bool
+}
+
+var sidelock = store{
+	name: "sidelock",
+	command: func(m *machine, all []*machine) []string {
+		command := []string{chaos.Binary(), "serve", "--node", m.name, "--data-dir", "data", "--api-addr", m.client,
+			"--peer-addr", m.peer, "--cluster-size", "3", "--drain-timeout", "1s"}
+		for _, other := range all {
+			command = append(command, "--join", other.peer)
+		}
+		return command
+	},
+	section: func(m *machine, _ []*machine) string { return "consul:\n  host: " + m.client },
+}
+
+// etcd returns the store that Patroni's manual begins with. It is built from bench/peers.
+func etcd(t *testing.T) store {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "etcd")
+	build := exec.Command("go", "build", "-o", program, "go.etcd.io/etcd/server/v3")
+	build.Dir, build.Env = "../../../bench/peers", append(os.Environ(), "CGO_ENABLED=0") // as its releases are built
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build etcd: %v\n%s", err, out)
+	}
+	return store{
+		name:         "etcd",
+		refusesEmpty: true,
+		revokesEarly: true,
+		command: func(m *machine, all []*machine) []string {
+			var peers []string
+			for _, other := range all {
+				peers = append(peers, other.name+"=http://"+other.peer)
+			}
+			return []string{program, "--name", m.name, "--data-dir", "data", "--listen-client-urls", "http://" + m.client,
+				"--advertise-client-urls", "http://" + m.client, "--listen-peer-urls", "http://" + m.peer,
+				"--initial-advertise-peer-urls", "http://" + m.peer, "--initial-cluster", strings.Join(peers, ","),
+				"--log-level", "warn"}
+		},
+		section: func(_ *machine, all []*machine) string {
+			var hosts []string
+			for _, m := range all {
+				hosts = append(hosts, m.client)
+			}
+			return "etcd3:\n  hosts: " + strings.Join(hosts, ",")
+		},
+	}
+}

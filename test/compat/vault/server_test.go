@@ -1,0 +1,165 @@
+package vault
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/vault/api"
+	"github.com/hashicorp/vault/helper/testhelpers/corehelpers"
+	vaulthttp "github.com/hashicorp/vault/http"
+	"github.com/hashicorp/vault/physical/consul"
+	"github.com/hashicorp/vault/sdk/physical"
+	"github.com/hashicorp/vault/sdk/physical/file"
+	"github.com/hashicorp/vault/vault"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// serverRole is set in the process of a Vault server.
+const serverRole = "SIDELOCK_TEST_VAULT"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(serverRole) != "" {
+		fmt.Fprintln(os.Stderr, serve(os.Args[1], os.Args[2], os.Args[3], os.Args[4]))
+		os.Exit(1)
+	}
+	os.Exit(chaos.Main(m))
+}
+
+// serve runs Vault as `vault server` does, without its plugins. It ends at SIGTERM, or with the process that
+// started it.
+func serve(addr, clusterAddr, storage, sidecar string) error {
+	log := hclog.New(&hclog.LoggerOptions{Level: hclog.Info})
+	files, err := file.NewFileBackend(map[string]string{"path": storage}, log)
+	if err != nil {
+		return err
+	}
+	ha, err := consul.NewConsulBackend(map[string]string{"address": sidecar}, log)
+	if err != nil {
+		return err
+	}
+	core, err := vault.NewCore(&vault.CoreConfig{
+		Physical:        files,
+		HAPhysical:      ha.(physical.HABackend),
+		RedirectAddr:    "http://" + addr,
+		ClusterAddr:     "https://" + clusterAddr,
+		BuiltinRegistry: corehelpers.NewMockBuiltinRegistry(),
+		DisableMlock:    true,
+		Logger:          log,
+	})
+	if err != nil {
+		return err
+	}
+	listen, err := net.ResolveTCPAddr("tcp", clusterAddr)
+	if err != nil {
+		return err
+	}
+	handler := vaulthttp.Handler.Handler(&vault.HandlerProperties{Core: core})
+	core.SetClusterListenerAddrs([]*net.TCPAddr{listen})
+	core.SetClusterHandler(handler)
+
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM)
+	go func() {
+		<-stop
+		_ = core.Shutdown()
+		os.Exit(0)
+	}()
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		os.Exit(1)
+	}()
+	return http.ListenAndServe(addr, handler)
+}
+
+// server is a Vault server with its sidecar.
+type server struct {
+	t       *testing.T
+	sidecar *chaos.Node
+	args    []string
+	log     string
+	api     *api.Client
+	key     string // unseals it
+	process *exec.Cmd
+	input   io.Closer
+}
+
+func newServer(t *testing.T, sidecar *chaos.Node, storage string) *server {
+	t.Helper()
+	addrs := chaos.FreeAddresses(t, 2)
+	c, err := api.NewClient(&api.Config{Address: "http://" + addrs[0], Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &server{t: t, sidecar: sidecar, args: []string{addrs[0], addrs[1], storage, sidecar.API},
+		log: filepath.Join(t.TempDir(), "log"), api: c}
+	s.start()
+	t.Cleanup(func() {
+		s.kill()
+		if log, err := os.ReadFile(s.log); t.Failed() {
+			t.Logf("log of the Vault of %s, %v:\n%s", sidecar.Name, err, log)
+		}
+	})
+	return s
+}
+
+// start starts the process, and unseals it if it has a key.
+func (s *server) start() {
+	s.t.Helper()
+	log, err := os.OpenFile(s.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer log.Close()
+	s.process = exec.Command(os.Args[0], s.args...)
+	s.process.Env = []string{serverRole + "=yes"}
+	s.process.Stdout, s.process.Stderr = log, log
+	if s.input, err = s.process.StdinPipe(); err == nil { // it ends with this process
+		err = s.process.Start()
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	chaos.Until(s.t, time.Minute, "Vault to answer", func() error {
+		_, err := s.api.Sys().Health()
+		return err
+	})
+	if s.key != "" {
+		s.unseal()
+	}
+}
+
+func (s *server) unseal() {
+	s.t.Helper()
+	if status, err := s.api.Sys().Unseal(s.key); err != nil || status.Sealed {
+		s.t.Fatalf("unsealed: %+v, %v", status, err)
+	}
+}
+
+func (s *server) stepDown() {
+	s.t.Helper()
+	if err := s.api.Sys().StepDown(); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *server) signal(signal syscall.Signal) {
+	s.t.Helper()
+	if err := s.process.Process.Signal(signal); err != nil {
+		s.t.Fatalf("%v to Vault: %v", signal, err)
+	}
+}
+
+func (s *server) kill() {
+	_ = s.process.Process.Kill() // it may have ended
+	_ = s.process.Wait()
+}

@@ -1,0 +1,146 @@
+package conformance
+
+import (
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testca"
+)
+
+// TestClient_TLSAndKey_Works also has a key in a file, and a wrong one.
+func TestClient_TLSAndKey_Works(t *testing.T) {
+	leaveToCI(t)
+	t.Parallel()
+	const key = "a-key-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"
+	dir, ca := t.TempDir(), testca.New(t)
+	file := func(name string, content []byte) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	n := chaos.Plan(t, 1).Nodes[0]
+	host, _, err := net.SplitHostPort(n.API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert, secret := ca.Server(t, func(c *x509.Certificate) { c.IPAddresses = append(c.IPAddresses, net.ParseIP(host)) })
+	n.Tell("--api-tls-cert", file("cert", cert), "--api-tls-key", file("key", secret), "--api-access-file",
+		file("access", []byte("keys:\n  - {name: test, key: "+key+", verbs: [read, write], prefixes: ['*']}\n")))
+	n.Start()
+	env := []string{"SIDELOCK_API_CA=" + file("ca", ca.PEM()), "SIDELOCK_API_KEY="}
+	inFile := append(env, "SIDELOCK_API_KEY_FILE="+file("api-key", []byte(key+"\n")))
+	for _, p := range append(startAll(t, "https://"+n.API, inFile...),
+		startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY="+key+"\n")...)...) {
+		p.take("a", p.lock("secured"), ttl)
+		p.do("end", "a")
+		p.await("a", "done")
+	}
+	for _, p := range startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY=wrong-"+key)...) {
+		p.do("lock", "a", p.lock("secured"), "-", ttl)
+		p.await("a", "refused")
+	}
+}
+
+// TestClient_Socket_WorksOrIsRefused has the address that `sidelock run --server unix:///path` passes on.
+func TestClient_Socket_WorksOrIsRefused(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	for _, p := range startAll(t, "unix://"+filepath.Join(n.Dir, "admin.sock")) {
+		p.do("lock", "a", p.lock("socket"), "-", ttl)
+		if p.name == "java" { // has no timeouts for them
+			p.await("a", "refused")
+			continue
+		}
+		p.await("a", "in")
+		p.do("save", "a", "04")
+		p.await("a", "saved")
+	}
+}
+
+// TestClient_OwnTests_Pass runs the tests that a client has in its own language.
+func TestClient_OwnTests_Pass(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	for dir, command := range map[string][]string{
+		"python":     {"python3", "test_sidelock.py"},
+		"javascript": {"node", "--test", "test.mjs"},
+	} {
+		t.Run(dir, func(t *testing.T) {
+			chaos.Need(t, command[0])
+			run := exec.Command(command[0], command[1:]...)
+			run.Dir, run.Env = filepath.Join("..", "..", "sdk", dir), append(os.Environ(), "SIDELOCK_SERVER=http://"+n.API)
+			out, err := run.CombinedOutput()
+			if errors.As(err, new(*exec.ExitError)) {
+				t.Fatalf("%v\n%s", err, out)
+			} else if err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}
+
+// TestJava_EndOfRound_FindsAnotherSidecar has a name with two addresses, the first of which hangs. The tests of
+// Python and JavaScript have the same in their own language.
+func TestJava_EndOfRound_FindsAnotherSidecar(t *testing.T) {
+	t.Parallel()
+	chaos.Need(t, "java")
+	nodes := chaos.Start(t, 3).Nodes
+	host, port, err := net.SplitHostPort(nodes[0].API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const other = "127.0.0.253"
+	forward(t, net.JoinHostPort(other, port), nodes[1].API)
+	hosts := filepath.Join(t.TempDir(), "hosts")
+	if err := os.WriteFile(hosts, []byte(host+" localhost\n"+other+" localhost\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	command := []string{"java", "-Djdk.net.hosts.file=" + hosts, "-cp", classes, "Program"}
+	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://localhost:" + port})
+	p.do("lock", "a", "told", "-", 60, "monday")
+	p.await("a", "in")
+	t.Cleanup(nodes[0].Resume)
+	nodes[0].Pause()
+	p.do("end", "a")
+	p.await("a", "done")
+}
+
+// forward passes connections on until the test ends.
+func forward(t *testing.T, from, to string) {
+	t.Helper()
+	l, err := net.Listen("tcp", from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() })
+	go func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			onward, err := net.Dial("tcp", to)
+			if err != nil {
+				_ = c.Close()
+				continue
+			}
+			go func() {
+				_, _ = io.Copy(onward, c)
+				_ = onward.Close()
+			}()
+			go func() {
+				_, _ = io.Copy(c, onward)
+				_ = c.Close()
+			}()
+		}
+	}()
+}

@@ -1,0 +1,130 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sigs.k8s.io/yaml"
+)
+
+const theCompose = "../../deploy/compose.yaml"
+
+// composition is compose.yaml, as far as it is looked at here: the rest is tried in containers.
+type composition struct {
+	Services map[string]struct {
+		Environment     map[string]string
+		NetworkMode     string         `json:"network_mode"`
+		DependsOn       map[string]any `json:"depends_on"`
+		ReadOnly        bool           `json:"read_only"`
+		CapDrop         []string       `json:"cap_drop"`
+		SecurityOpt     []string       `json:"security_opt"`
+		StopGracePeriod string         `json:"stop_grace_period"`
+		Ports, Volumes  []string
+	}
+}
+
+// composeFindings are what is wrong with it.
+func composeFindings(t *testing.T, text string, f facts) (found []string) {
+	t.Helper()
+	var c composition
+	if err := yaml.Unmarshal([]byte(text), &c); err != nil {
+		t.Fatal(err)
+	}
+	wrong := func(format string, args ...any) { found = append(found, fmt.Sprintf(format, args...)) }
+	sidecars, data := 0, map[string]bool{}
+	for name, s := range c.Services {
+		for _, p := range s.Ports {
+			if !strings.HasPrefix(p, "127.0.0.1:") {
+				wrong("%s: the port %s is open to others than this machine", name, p)
+			}
+		}
+		if app, is := strings.CutPrefix(name, "app-"); is {
+			if sidecar := "sidecar-" + app; s.NetworkMode != "service:pod-"+app || s.DependsOn[sidecar] == nil {
+				wrong("%s is not on the loopback of %s, or does not wait for it", name, sidecar)
+			}
+		}
+		if secret := slices.ContainsFunc(s.Volumes,
+			func(v string) bool { return strings.HasPrefix(v, "secret:") }); secret == (name != "secret" &&
+			!strings.HasPrefix(name, "sidecar-")) {
+			wrong("%s: it has the secret: %v", name, secret)
+		}
+		if !strings.HasPrefix(name, "sidecar-") {
+			continue
+		}
+		sidecars++
+		pod := "pod-" + strings.TrimPrefix(name, "sidecar-")
+		if s.NetworkMode != "service:"+pod {
+			wrong("%s takes its application's network away when it ends", name)
+		}
+		if stop, err := time.ParseDuration(s.StopGracePeriod); err != nil || stop < f.drain+f.close {
+			wrong("%s: stop_grace_period is less than %s", name, f.drain+f.close)
+		}
+		if !s.ReadOnly || !slices.Equal(s.CapDrop, []string{"ALL"}) ||
+			!slices.Equal(s.SecurityOpt, []string{"no-new-privileges:true"}) || len(s.Ports) > 0 {
+			wrong("%s has more than it needs", name)
+		}
+		for variable := range s.Environment {
+			if !f.flags[flagOf(variable)] {
+				wrong("%s: %s is no setting of serve", name, variable)
+			}
+		}
+		if !strings.Contains(s.Environment["SIDELOCK_JOIN"], pod+":5626") ||
+			!slices.Contains(s.Volumes, "secret:/secret:ro") {
+			wrong("%s: the others do not find it, or it may write the secret", name)
+		}
+		for _, v := range s.Volumes {
+			if volume, at, _ := strings.Cut(v, ":"); at == "/data" {
+				data[volume] = true
+			}
+		}
+	}
+	if size := c.Services["sidecar-1"].Environment["SIDELOCK_CLUSTER_SIZE"]; size != fmt.Sprint(sidecars) ||
+		len(data) != sidecars {
+		wrong("%d sidecars with %d volumes, and --cluster-size %s", sidecars, len(data), size)
+	}
+	return found
+}
+
+func TestScale_Sidecar_HasOnlySettingsOfServe(t *testing.T) {
+	var c composition
+	if err := yaml.Unmarshal([]byte(read(t, "../../deploy/compose/scale.yaml")), &c); err != nil {
+		t.Fatal(err)
+	}
+	settings, f := c.Services["sidelock"].Environment, theFacts(t)
+	for variable := range settings {
+		if !f.flags[flagOf(variable)] {
+			t.Errorf("%s is no setting of serve", variable)
+		}
+	}
+	if len(settings) == 0 {
+		t.Error("the service has no settings")
+	}
+}
+
+func TestComposeFitsTheProgram(t *testing.T) {
+	text, f := read(t, theCompose), theFacts(t)
+	for _, found := range composeFindings(t, text, f) {
+		t.Error(found)
+	}
+	for _, s := range []struct{ old, new string }{
+		{"stop_grace_period: 40s", "stop_grace_period: 30s"},
+		{"read_only: true", "read_only: false"},
+		{"cap_drop: [ALL]", "cap_drop: []"},
+		{`"127.0.0.1:${PROMETHEUS_PORT:-9090}:9090"`, `"${PROMETHEUS_PORT:-9090}:9090"`},
+		{"network_mode: service:pod-2", "network_mode: service:pod-1"},
+		{"network_mode: service:pod-2\n    environment: {<<", "environment: {<<"},
+		{"depends_on: {sidecar-3:", "depends_on: {sidecar-1:"},
+		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret:ro, data-2:/data]"},
+		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret, data-3:/data]"},
+		{"volumes: [./compose/app.sh:/app.sh:ro]", "volumes: [./compose/app.sh:/app.sh:ro, secret:/secret:ro]"},
+		{"SIDELOCK_PEER_ADDR", "SIDELOCK_PEER"},
+		{`SIDELOCK_CLUSTER_SIZE: "3"`, `SIDELOCK_CLUSTER_SIZE: "2"`},
+	} {
+		if !strings.Contains(text, s.old) || len(composeFindings(t, strings.Replace(text, s.old, s.new, 1), f)) == 0 {
+			t.Errorf("%q instead of %q is not noticed", s.new, s.old)
+		}
+	}
+}

@@ -1,0 +1,31 @@
+package mutants
+
+// In the safe deadlines that the Go client counts.
+var clientBugs = []mutant{
+	{"client: an answer counts from when it is read", "client/link.go", "		m.sent = call.sent\n", "		m.sent = l.c.now()\n", "./client", "TestLock_AnswerOfPipelineSlow"},
+	{"client: a pipe is closed while plain calls renew its locks", "client/hold.go", "i > 0 && !call.p.plain {", "i > 0 {", "./client", "TestLock_PipeSilentAndNoRoom"},
+	{"client: a stall moves all locks", "client/link.go", "!l.live.interim && !l.isSilent():", "l.live.interim && !l.isSilent():", "./client", "TestLock_SidecarStalls"},
+	{"client: Err waits for the watch", "client/grant.go", "g.work.Err() == nil && g.left(now) <= g.grace;", "g.work.Err() == nil && g.left(now) <= g.grace-time.Hour;", "./client", "TestLock_WatchDoesNotRun"},
+	{"client: a stopped process asks nothing before it gives up", "client/link_watch.go", "l.unsure = now, l.live != nil", "l.unsure = now, false", "./client", "TestLock_StoppedProcess_New"},
+	{"client: holds go through the environment's proxy", "client/dial.go", "		DialContext:            s.dial,\n", "		DialContext: s.dial, Proxy: http.ProxyFromEnvironment,\n", "./client", "TestTransport_Proxy"},
+	{"client: a session goes on without one of its locks", "client/session.go", "		s.stop(cause)\n", "", "./client", "TestSession_OneLockLost"},
+	{"client: Err of a session waits for the watch", "client/session.go", "		if l.Context().Err() != nil {", "		if l.work.Err() != nil {", "./client", "TestSession_MachineSuspended"},
+	{"client: Call has the lease in the address", "client/request.go", "	delete(parameters, \"lease\")\n", "", "./client", "TestCall_Parameters"},
+	{"elector: a candidate's lead counts from the answer", "cli/candidate/candidate.go", "int64(sent + a.ValidFor", "int64(x.Clock() + a.ValidFor", "./cli/candidate", "TestCandidate_LateGrant"},
+	{"elector: a candidate takes an earlier run for itself", "cli/candidate/candidate.go", "e.Value == x.Value", "e.Value == \"\"", "./cli/candidate", "TestCandidate_OtherLeads"},
+	{"elector: a candidate names itself up to its deadline", "cli/candidate/candidate.go", "	case left > lasting:", "	case left > 0:", "./cli/candidate", "TestCandidate_SidecarGone"},
+	{"elector: a candidate publishes its value at once", "cli/candidate/candidate.go", "\"owner\": {x.Owner}}", "\"owner\": {x.Owner}, \"value\": {x.Value}}", "./cli/candidate", "TestCandidate_"},
+	{"elector: a candidate resigns while others rely on it", "cli/candidate/candidate.go", "			case <-time.After(notice):", "			case <-time.After(0):", "./cli/candidate", "TestCandidate_Release"},
+	{"client: an Elector resigns while a job may run", "client/elector/elector.go", "		pause(ctx, min(e.grace, l.UntilDeadline()))\n", "", "./client/elector", "TestElector_LeadershipLost"},
+	{"hold stream: a pause of the sidecar prolongs a line", "httpapi/hold.go", "l.At, l.ValidFor = new(millis(h.at)),", "l.At, l.ValidFor = new(millis(h.q.api.clock.Boot()-h.arrived)),", "./httpapi", "TestHoldStream_SidecarPaused"},
+	{"client: an outage outlasts the release of a lost lease", "client/limits.go", "longestOutage = time.Hour ", "longestOutage = releaseWithin ", "./client", "TestRelease_Outage"},
+	{"client: a remote sidecar notices who gives up", "client/hold_end.go", "h.c.remote || h.request", "h.request", "./client", "TestGiveUp_"},
+	{"elector: any number of connections", "cli/elector.go", "httpapi.NewConnLimit(httpapi.MaxOpsConnections, log)", "nil", "./cli", "TestElector_ManyIdle"},
+	{"run: only the first reason of an outage is told", "cli/output.go", "failureKind{errorCode(err), !dialFailed(err)}", "failureKind{}", "./cli", "TestMessages_"},
+	{"api: JSON without its header is a strange form", "httpapi/decode.go", "[]byte(\"{\")", "[]byte(\"[\")", "./httpapi", "TestDecode_JSONAsForm"},
+	{"run: a round is that of the next time", "cli/schedule.go", "last.Format(\"2006-01-02T15:04\")", "next.Format(\"2006-01-02T15:04\")", "./cli", "TestSchedule_"},
+	{"run: a nightly job ends with a short outage of its sidecar", "cli/once.go", "max(r.TTL, longest)", "r.TTL", "./cli", "TestRunOncePer_NoTTL"},
+	{"run: a failure of another machine is a success", "cli/once.go", "and is not run again\", where, orZero(latest.Exit)), ExitHeld", "and is not run again\", where, orZero(latest.Exit)), ExitOK", "./cli", "TestRound_"},
+	{"run: a command that never ran counts as a run", "cli/hold.go", "isLock && !v.started", "isLock && v.started", "./cli", "TestACommandThatCannotBeRun"},
+	{"client: DNS says where localhost is", "client/dial.go", "host == \"localhost\"", "host == \"\"", "./client", "TestTransport_Localhost"},
+}

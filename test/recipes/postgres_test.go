@@ -1,0 +1,110 @@
+package recipes_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+const postgresWithin = 60 * time.Second // to begin, and to end
+
+var sqlBlock = regexp.MustCompile("(?s)```sql\n(.*?)```")
+
+// TestFencingPage_SQL_RefusesOldToken runs the function of docs/fencing.md, then the transaction of the README.
+func TestFencingPage_SQL_RefusesOldToken(t *testing.T) {
+	t.Parallel()
+	function := sqlBlock.FindStringSubmatch(readText(t, "docs/fencing.md"))
+	readme := sqlBlock.FindStringSubmatch(readText(t, "README.md"))
+	if function == nil || readme == nil {
+		t.Fatal("a page has no SQL")
+	}
+	env := startPostgres(t)
+	run := func(sql string) (string, error) {
+		psql := exec.Command("/usr/bin/env", "psql", "-X", "-q", "-v", "ON_ERROR_STOP=1")
+		psql.Env, psql.Stdin = env, strings.NewReader(sql)
+		out, err := psql.CombinedOutput()
+		return string(out), err
+	}
+	transaction := readme[1]
+	later := regexp.MustCompile(`\d{16}`).ReplaceAllString(transaction, "9000000000000000")
+	for _, sql := range []string{"CREATE TABLE report (total int)", function[1], transaction, later} {
+		if out, err := run(sql); err != nil {
+			t.Fatalf("%s\n%v\n%s", sql, err, out)
+		}
+	}
+	if out, err := run(transaction); err == nil || !strings.Contains(out, "is stale") {
+		t.Errorf("a former holder writes: %v\n%s", err, out)
+	}
+}
+
+// startPostgres starts a database server of its own, which listens on a Unix socket alone, and
+// returns the environment in which psql finds it. It ends with the test.
+func startPostgres(t *testing.T) (env []string) {
+	t.Helper()
+	bin := chaos.PostgresPrograms(t)
+	dir, err := os.MkdirTemp("", "pg") // a short path: that of a socket may have a hundred bytes
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	who := chaos.PostgresUser(t)
+	if who != nil {
+		if err := os.Chown(dir, int(who.Uid), int(who.Gid)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	command := func(name string, args ...string) *exec.Cmd {
+		c := exec.Command(filepath.Join(bin, name), args...)
+		c.Dir = dir
+		c.Env = []string{"PATH=" + bin, "HOME=" + dir, "LC_ALL=C", "TZ=UTC"}
+		c.SysProcAttr = &syscall.SysProcAttr{Credential: who}
+		return c
+	}
+	data := filepath.Join(dir, "data")
+	if out, err := command("initdb", "-D", data, "-U", "postgres", "--auth=trust", "--no-sync", "--no-locale", "-E",
+		"UTF8").CombinedOutput(); err != nil {
+		t.Fatalf("initdb: %v\n%s", err, out)
+	}
+	server := command("postgres", "-D", data, "-k", dir, "-c", "listen_addresses=", "-c", "fsync=off")
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	server.Stdout, server.Stderr = log, log
+	if err := server.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { stopPostgres(t, server, log.Name()) })
+	chaos.Until(t, postgresWithin, "PostgreSQL to answer", func() error {
+		return command("pg_isready", "-q", "-h", dir).Run()
+	})
+	return []string{"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH"), "PGHOST=" + dir, "PGUSER=postgres",
+		"PGDATABASE=postgres"}
+}
+
+func stopPostgres(t *testing.T, server *exec.Cmd, log string) {
+	// A fast shutdown, which does not wait for clients.
+	if err := server.Process.Signal(syscall.SIGINT); err != nil {
+		t.Error(err)
+	}
+	kill := time.AfterFunc(postgresWithin, func() { _ = server.Process.Kill() })
+	defer kill.Stop()
+	if err := server.Wait(); err != nil {
+		t.Errorf("PostgreSQL: %v", err)
+	}
+	if text, err := os.ReadFile(log); err == nil && t.Failed() {
+		t.Logf("PostgreSQL's log:\n%s", text)
+	}
+}

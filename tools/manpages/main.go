@@ -1,0 +1,38 @@
+// Command manpages writes the files for a release that are made from the command line of sidelock: the
+// manual pages, and the completion scripts of shells.
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/sidelock/sidelock/cli"
+	"github.com/spf13/cobra/doc"
+)
+
+func main() {
+	if len(os.Args) != 3 {
+		fmt.Fprintln(os.Stderr, "usage: manual DIRECTORY VERSION")
+		os.Exit(2)
+	}
+	if err := write(os.Args[1], os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, "manual:", err)
+		os.Exit(1)
+	}
+}
+
+func write(dir, version string) error {
+	root, pages := cli.Command(), filepath.Join(dir, "man")
+	if err := os.MkdirAll(pages, 0o755); err != nil {
+		return err
+	}
+	script := func(shell string) string { return filepath.Join(dir, "sidelock."+shell) }
+	return errors.Join(
+		doc.GenManTree(root, &doc.GenManHeader{Source: "sidelock " + version, Manual: "User commands"}, pages),
+		root.GenBashCompletionFileV2(script("bash"), true),
+		root.GenZshCompletionFile(script("zsh")),
+		root.GenFishCompletionFile(script("fish"), true),
+	)
+}

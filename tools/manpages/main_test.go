@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/cli"
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/spf13/pflag"
+)
+
+func TestMain(m *testing.M) { os.Exit(chaos.Main(m)) }
+
+func TestManual_EachCommand_HasPageWithItsFlags(t *testing.T) {
+	dir := written(t)
+	for _, command := range cli.Command().Commands() {
+		if command.Name() == "help" { // cobra writes no page for it
+			continue
+		}
+		page, err := os.ReadFile(filepath.Join(dir, "man", "sidelock-"+command.Name()+".1"))
+		if err != nil {
+			t.Error(err)
+		}
+		command.Flags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && !strings.Contains(strings.ReplaceAll(string(page), `\-`, "-"), "--"+f.Name) {
+				t.Errorf("the page of %s has no flag --%s", command.Name(), f.Name)
+			}
+		})
+	}
+}
+
+// completed are the first words that each shell offers for what was typed.
+var completed = map[string]string{
+	"sidelock st":           "status",
+	"sidelock status --re":  "--ready",
+	"sidelock completion f": "fish",
+}
+
+// bashCompletion is the library that cobra's script for bash needs.
+const bashCompletion = "/usr/share/bash-completion/bash_completion"
+
+func TestCompletion_Bash_OffersWords(t *testing.T) {
+	chaos.Need(t, "bash")
+	file := filepath.Join(written(t), "sidelock.bash")
+	if _, err := os.Stat(bashCompletion); err != nil {
+		chaos.Lacking(t, "bash-completion")
+	}
+	const script = `source "$1"; source "$2"; COMP_LINE=$3; COMP_POINT=${#3}; COMP_WORDS=($3); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
+		__start_sidelock 2>/dev/null; printf '%s\n' "${COMPREPLY[@]}"`
+	for typed, want := range completed {
+		wantFirst(t, typed, want, "bash", "-c", script, "bash", bashCompletion, file, typed)
+	}
+	// Bash completes files itself, and quotes their names.
+	wantFirst(t, "a file", "", "bash", "-c", script, "bash", bashCompletion, file, "sidelock serve --config main")
+	out, err := exec.Command("bash", "-c", `source "$1"; complete -p sidelock`, "bash", file).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), " -o default ") {
+		t.Errorf("%q (%v): files are not completed", out, err)
+	}
+}
+
+func TestCompletion_Fish_OffersWords(t *testing.T) {
+	chaos.Need(t, "fish")
+	file := filepath.Join(written(t), "sidelock.fish")
+	for typed, want := range completed {
+		wantFirst(t, typed, want, "fish", "--no-config", "-c",
+			`source $argv[1]; complete -C $argv[2] | string replace -r "\t.*" ""; true`, file, typed)
+	}
+}
+
+// TestCompletion_Zsh_OffersWords types into a terminal: zsh completes nowhere else. The script is
+// sourced first, then loaded from $fpath. The first shell stores what it has found, so that the
+// others start fast.
+func TestCompletion_Zsh_OffersWords(t *testing.T) {
+	chaos.Need(t, "zsh")
+	dir := written(t)
+	file := filepath.Join(dir, "sidelock.zsh")
+	if err := os.Symlink(file, filepath.Join(dir, "_sidelock")); err != nil {
+		t.Fatal(err)
+	}
+	for how, load := range map[string]string{
+		"sourced":     "autoload -U compinit; compinit -u -d " + dir + "/sourced; source " + file,
+		"from $fpath": "fpath=(" + dir + " $fpath); autoload -U compinit; compinit -u -d " + dir + "/loaded",
+	} {
+		for typed, want := range completed {
+			if how != "sourced" && want != "status" {
+				continue // it is the same function
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), offeredWithin)
+			out, err := exec.CommandContext(ctx, "zsh", "-f", "-c", typeIntoZsh, "zsh", load, typed, want).CombinedOutput()
+			cancel()
+			if err != nil {
+				t.Errorf("%s, %q: want %q (%v):\n%s", how, typed, want, err, out)
+			}
+		}
+	}
+}
+
+// offeredWithin is how long zsh may take to complete a line.
+const offeredWithin = 30 * time.Second
+
+// typeIntoZsh loads the completion ($1), types a line ($2) and a tab, and waits until the line has
+// the completed word ($3).
+const typeIntoZsh = `
+zmodload zsh/zpty
+zpty shell zsh -f -i
+zpty -w shell "PS1=; $1; print loa''ded"
+zpty -r shell out "*loaded*"
+zpty -w -n shell "$2"$'\t'
+zpty -r shell out "*$3*"`
+
+// written returns a directory with the manual pages and the scripts. The scripts ask the program for
+// the words, so written adds that to $PATH.
+func written(t *testing.T) string {
+	t.Helper()
+	t.Setenv("PATH", filepath.Dir(chaos.Binary())+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	dir := t.TempDir()
+	if err := write(dir, "v1.2.3"); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// wantFirst fails if the first line that a command prints is another one.
+func wantFirst(t *testing.T, what, want string, command ...string) {
+	t.Helper()
+	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
+	if first, _, _ := strings.Cut(string(out), "\n"); err != nil || first != want {
+		t.Errorf("%q: %q (%v), want %q", what, out, err, want)
+	}
+}
