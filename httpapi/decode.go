@@ -3,16 +3,106 @@ package httpapi
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
+	"io"
+	"mime"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 	"unicode/utf8"
 
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode"
 )
+
+const (
+	formType = "application/x-www-form-urlencoded"
+	jsonType = "application/json"
+)
+
+// readBody returns the whole body. A large one first takes room. A value keeps it until it is stored.
+func (q *call) readBody() ([]byte, *problem) {
+	most, room := int64(MaxBodyBytes), &q.api.bodies
+	if q.route.is(large) {
+		most, room = MaxValueBody, &q.api.writes
+	}
+	if size := q.r.ContentLength; size > maxKeptBody && size <= most || size < 0 {
+		if size < 0 {
+			size = most
+		}
+		giveUp := func() { _ = q.control().SetReadDeadline(time.Now()) }
+		arriving := room.reserve(q.r.Context(), int(max(size, MaxBodyBytes)), giveUp)
+		if arriving == nil {
+			q.gin.Writer.Header().Set("Connection", "close")
+			return nil, &problem{code: raftnode.Overloaded,
+				detail: "nothing happened; this sidecar reads as many large requests as its memory allows; " +
+					"try again a little later"}
+		}
+		if q.route.is(large) {
+			q.room = arriving
+			defer arriving.arrived()
+		} else {
+			defer arriving.leave()
+		}
+	}
+	return readAll(q.gin.Writer, q.r, most)
+}
+
+// readAll returns the whole body. It always reads to the end, because net/http only then starts to
+// watch the connection. A waiting request must notice when its client disconnects.
+func readAll(w http.ResponseWriter, r *http.Request, most int64) ([]byte, *problem) {
+	if r.ContentLength == 0 {
+		return nil, nil
+	}
+	if r.ContentLength > most { // refused at once: the client may wait before it sends it
+		w.Header().Set("Connection", "close")
+		return nil, tooLarge(most)
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, most))
+	if err != nil {
+		w.Header().Set("Connection", "close")
+		return nil, badBody(err)
+	}
+	return body, nil
+}
+
+func badBody(err error) *problem {
+	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return tooLarge(large.Limit)
+	}
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return invalid("", "the request did not arrive within %v", ReadTimeout)
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return invalid("", "the body is shorter than announced")
+	}
+	return invalid("", "the body cannot be read")
+}
+
+func tooLarge(most int64) *problem {
+	return &problem{code: api.BodyTooLarge, detail: fmt.Sprintf("a body of this call may have %d bytes", most)}
+}
+
+// mediaType returns the media type of the body, either formType or jsonType.
+func mediaType(h http.Header) (string, *problem) {
+	media, args, err := mime.ParseMediaType(h.Get("Content-Type"))
+	charset, given := args["charset"]
+	if err != nil || media != formType && media != jsonType || given && !strings.EqualFold(charset, "utf-8") ||
+		len(h["Content-Encoding"]) > 0 {
+		return "", &problem{code: api.UnsupportedMediaType}
+	}
+	return media, nil
+}
 
 // decoder collects the parameters of one request from the query string, the header and the body. A
 // parameter that appears in two of them counts as a duplicate and is refused.
@@ -161,4 +251,83 @@ func wrongValue(p *param, wrong string) *problem {
 
 func invalid(param, format string, args ...any) *problem {
 	return &problem{code: lease.InvalidRequest, param: param, detail: fmt.Sprintf(format, args...)}
+}
+
+var jsonDecoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+
+// json reads one JSON object. Valid JSON has no name twice.
+func (d *decoder) json(body []byte) *problem {
+	object := jsontext.Value(body)
+	if object.Kind() != '{' {
+		return invalid("", "the JSON body must be an object")
+	}
+	if !object.IsValid() {
+		err := json.Unmarshal(body, new(any))
+		return invalid("", "the body is not valid JSON: %.200v", err)
+	}
+	dec := jsonDecoders.Get().(*jsontext.Decoder)
+	defer jsonDecoders.Put(dec)
+	dec.Reset(bytes.NewBuffer(body))
+	_, _ = dec.ReadToken() // valid JSON has no errors
+	for dec.PeekKind() != '}' {
+		token, _ := dec.ReadToken()
+		name := token.String()
+		value, _ := dec.ReadValue()
+		if p := d.member(name, value); p != nil {
+			return p
+		}
+	}
+	return nil
+}
+
+func (d *decoder) member(name string, value jsontext.Value) *problem {
+	what, p := d.lookup(name)
+	if p != nil {
+		return p
+	}
+	kind := value.Kind()
+	switch {
+	case kind == 'n':
+		return invalid(name, "parameter %s is null; leave it out instead", name)
+	case strings.IndexByte(what.shape.kinds, byte(kind)) < 0:
+		return wrongValue(what, what.shape.want)
+	case what == pMetadata:
+		return d.pairsOf(value)
+	case what == pNames:
+		return d.namesOf(value)
+	case kind != '"':
+		return d.v.set(what, string(value))
+	}
+	var short [64]byte
+	text, _ := jsontext.AppendUnquote(short[:0], value)
+	return d.v.set(what, string(text))
+}
+
+func (d *decoder) pairsOf(object jsontext.Value) *problem {
+	var pairs map[string]*string
+	if json.Unmarshal(object, &pairs) != nil {
+		return wrongValue(pMetadata, pMetadata.shape.want)
+	}
+	for key, value := range pairs {
+		if value == nil {
+			return invalid("metadata", "metadata %s is null; leave it out instead", printable(key))
+		}
+		if p := d.metadata(key, *value); p != nil {
+			return p
+		}
+	}
+	return nil
+}
+
+// namesOf reads the list of several locks at once.
+func (d *decoder) namesOf(list jsontext.Value) (p *problem) {
+	var names []string
+	wrong := pNames.shape.want
+	if json.Unmarshal(list, &names) == nil {
+		d.v.names, wrong = checkNames(names)
+	}
+	if wrong != "" {
+		return wrongValue(pNames, wrong)
+	}
+	return nil
 }

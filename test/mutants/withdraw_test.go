@@ -5,7 +5,7 @@ var withdrawBugs = []mutant{
 	{"withdraw: after wait_timeout an earlier attempt stays in the queue", "lease/withdraw.go", "i < 0 || i+1 < len(p.attempts)", "len(p.attempts) > 1", "./lease", "TestWithdraw_LastAttempt|TestWithdraw_Standby"},
 	{"withdraw: wait_timeout while a later attempt waits", "lease/withdraw.go", "i < 0 || i+1 < len(p.attempts)", "i < 0", "./lease", "TestEndWait_LaterAttempt"},
 	{"withdraw: lock_held while an earlier attempt waits", "lease/acquire.go", "		refused.Standing = Waiting\n", "", "./raftnode", "TestWaitTimeout_After|TestHold_WithoutWait"},
-	{"queue: a dead waiter keeps its place while its lease lives", "lease/records.go", "	if r.explicit && p.space == Locks && !p.heard() {", "	if false {", "./lease", "TestQueue_ExplicitLease"},
+	{"queue: a dead waiter keeps its place while its lease lives", "lease/tables.go", "	if r.explicit && p.space == Locks && !p.heard() {", "	if false {", "./lease", "TestQueue_ExplicitLease"},
 	{"queue: a sidecar does not renew the places of explicit leases", "raftnode/internal/locks/renewer.go", "Name: c.Name, ", "", "./raftnode", "TestWaiter_ExplicitLease"},
 	{"withdraw: the end of an earlier connection releases a hold that its client resumes", "lease/withdraw.go", "	if left.told {", "	if false {", "./lease", "TestLatestAttempt"},
 	{"withdraw: a run counts that nobody was told of", "lease/rounds.go", "|| exit == nil && !p.heard()", "", "./lease", "TestUnclaimedGrant"},
