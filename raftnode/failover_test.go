@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -126,7 +127,10 @@ func TestFailOver_OneVoterHasLongestLog_ItLeads(t *testing.T) {
 			w.net.Cut(leader.name, behind.name)
 			w.mustHold(leader, lockCommand("last", fmt.Sprint("writer-", w.term()), time.Second, 1))
 			w.mustFailOver(func(leader *host) {
-				w.net.HealAll() // what was lost in the cut is sent again later
+				// Let the leader's last message get lost before the link heals. It would be retransmitted
+				// only after a timeout, and by then the leader is dead.
+				synctest.Wait()
+				w.net.HealAll()
 				leader.kill()
 			})
 			if w.leader() != ahead {

@@ -131,6 +131,12 @@ func (d *duplex) bring(from, to string, queue <-chan *chunk, dst net.Conn) {
 			}
 			return
 		}
+		if d.net.isKilled(from) {
+			// Kill is about to reset this connection. Until then, the host's goroutines must not be
+			// able to respond to peers that have already seen other connections close.
+			d.reset()
+			return
+		}
 		if _, err := dst.Write(c.data); err != nil {
 			// The receiver has closed, or forgot the connection with its
 			// power. The sender hears so when the way back is open.

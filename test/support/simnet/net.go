@@ -231,6 +231,12 @@ func (n *Net) passes(from, to string) (bool, time.Duration) {
 	return true, 0
 }
 
+func (n *Net) isKilled(host string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.killed[host]
+}
+
 // refuses reports whether a dial from one host to another is refused.
 func (n *Net) refuses(from, to string) bool {
 	n.mu.Lock()

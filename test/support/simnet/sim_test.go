@@ -184,3 +184,16 @@ func TestDropBreaksBothEnds(t *testing.T) {
 		}
 	})
 }
+
+// Kill resets the host's connections one by one. A peer that notices the first reset must not get a
+// response over a connection that has yet to be reset.
+func TestKill_OtherConnectionsDeliverNothingMeanwhile(t *testing.T) {
+	bubble(t, func(t *testing.T, n *Net) {
+		a, b := pair(t, n)
+		n.end(n.killed, "b", func(*duplex) {}) // Kill, before it reaches this connection
+		go b.Write([]byte("x"))
+		if _, err := a.Read(make([]byte, 1)); err == nil {
+			t.Error("received data from a killed host")
+		}
+	})
+}
