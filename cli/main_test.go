@@ -18,7 +18,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/server/config"
-	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"github.com/spf13/cobra"
 )
 
@@ -33,9 +33,9 @@ func TestMain(m *testing.M) {
 		os.Unsetenv(asProgramVar)
 		os.Exit(Main(os.Args[1:], os.Environ(), os.Stdout, os.Stderr, App{}))
 	}
-	chaos.RestoreSignals()
+	testenv.RestoreSignals()
 	cobra.EnableCommandSorting = false // as Main does
-	chaos.AtOnce(8)
+	testenv.SetParallel(16)
 	os.Exit(m.Run())
 }
 

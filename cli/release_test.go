@@ -157,6 +157,7 @@ func many(t *testing.T) (*fakeSidecar, string) {
 	s.on("GET /v1/locks", 200, `{"locks":[`+strings.Join(locks, ",")+`],"next":null}`)
 	s.on("GET /v1/locks/web.shared", 200, `{"name":"web.shared","state":"held","limit":null,"index":3,"queue":[],"holders":[`+two+`]}`)
 	s.on("DELETE /v1/locks/web.shared/holders/201", 412, `{"code":"stale_token","title":"Token is not current","status":412}`)
+	s.on("DELETE /v1/locks/web.shared/holders/200", 403, `{"code":"forbidden","title":"Forbidden","status":403}`)
 	return s, dir
 }
 

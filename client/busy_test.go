@@ -1,3 +1,5 @@
+//go:build e2e
+
 package client
 
 import (
@@ -11,6 +13,8 @@ import (
 
 	"github.com/sidelock/sidelock/test/chaos"
 )
+
+func init() { helperPrograms[busyRole] = busyMain }
 
 // busyRole is set in the process that is busy, to the sidecar's address.
 const busyRole = "SIDELOCK_TEST_BUSY"

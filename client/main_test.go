@@ -1,29 +1,29 @@
 package client
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestMain starts a sidecar for the examples, which stands where "" leads, and for the tests
-// against a real one. What is tested in fake time does not need it.
+// helperPrograms maps environment variables to programs that the test binary runs in place of the
+// tests. The end-to-end tests use them as lock holders that they can pause and kill.
+var helperPrograms = map[string]func(){}
+
+// TestMain starts one real sidecar for the examples, and makes it the default server.
 func TestMain(m *testing.M) {
-	if os.Getenv(pausedRole) != "" {
-		pausedMain()
-		return
+	for variable, main := range helperPrograms {
+		if os.Getenv(variable) != "" {
+			main()
+			return
+		}
 	}
-	if os.Getenv(manyRole) != "" {
-		manyMain()
-		return
-	}
-	if os.Getenv(busyRole) != "" {
-		busyMain()
-		return
-	}
-	chaos.AtOnce(6)
+	testenv.SetParallel(6)
 	os.Exit(chaos.Around(func() int {
 		s := &suite{}
 		defer s.end()
@@ -64,5 +64,23 @@ func (s *suite) end() {
 		f := s.cleanups[last]
 		s.cleanups = s.cleanups[:last]
 		f()
+	}
+}
+
+func mustHold(t *testing.T, c *Client, name string, o LockOptions) *Lock {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	h, err := c.Lock(ctx, name, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+func mustRelease(t *testing.T, h *Lock) {
+	t.Helper()
+	if err := h.Release(t.Context()); err != nil {
+		t.Error(err)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package client
 
 import (
@@ -14,6 +16,11 @@ import (
 
 	"github.com/sidelock/sidelock/test/chaos"
 )
+
+func init() {
+	helperPrograms[pausedRole] = pausedMain
+	helperPrograms[manyRole] = manyMain
+}
 
 // pausedRole is set in the process that is paused, to the sidecar's address.
 const pausedRole = "SIDELOCK_TEST_PAUSED"

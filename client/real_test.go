@@ -1,3 +1,5 @@
+//go:build e2e
+
 package client
 
 import (
@@ -24,24 +26,6 @@ func of(t *testing.T, n *chaos.Node, options ...Option) *Client {
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return c
-}
-
-func mustHold(t *testing.T, c *Client, name string, o LockOptions) *Lock {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	h, err := c.Lock(ctx, name, o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return h
-}
-
-func mustRelease(t *testing.T, h *Lock) {
-	t.Helper()
-	if err := h.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestHoldOutlivesItsSidecar(t *testing.T) {
@@ -398,4 +382,40 @@ func TestLock_LinesHeldBack_EndsBeforeNextGrant(t *testing.T) {
 	if at := <-granted; !ended.Before(at) {
 		t.Errorf("the context ended %s after another had the lock", ended.Sub(at))
 	}
+}
+
+// TestLockAll_OppositeOrder_NeverDeadlocks takes the same locks in both orders, through two
+// sidecars.
+func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	var all sync.WaitGroup
+	var inside sync.Mutex
+	for i, names := range [][]string{{"a", "b"}, {"b", "a"}, {"c", "b"}, {"b"}} {
+		c := of(t, g.Nodes[i%3])
+		all.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			for range 20 {
+				l, err := c.LockAll(ctx, names, HoldOptions{})
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				if !inside.TryLock() { // all of them need b
+					t.Error("two hold it")
+					return
+				}
+				inside.Unlock()
+				mustRelease(t, l)
+			}
+		})
+	}
+	all.Wait()
+	c := of(t, g.Nodes[0])
+	l := mustHold(t, c, "b", LockOptions{})
+	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, HoldOptions{}); !errors.Is(err, ErrHeld) {
+		t.Errorf("without waiting: %v", err)
+	}
+	mustRelease(t, l)
 }

@@ -1,13 +1,8 @@
 package client
 
 import (
-	"context"
-	"errors"
-	"sync"
 	"testing"
 	"time"
-
-	"github.com/sidelock/sidelock/test/chaos"
 )
 
 func TestLockAll_MinuteOver_EntersQueuesAgain(t *testing.T) {
@@ -46,40 +41,4 @@ func TestLockAll_MinuteOver_EntersQueuesAgain(t *testing.T) {
 			t.Error(err)
 		}
 	})
-}
-
-// TestLockAll_OppositeOrder_NeverDeadlocks takes the same locks in both orders, through two
-// sidecars.
-func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
-	t.Parallel()
-	g := chaos.Start(t, 3)
-	var all sync.WaitGroup
-	var inside sync.Mutex
-	for i, names := range [][]string{{"a", "b"}, {"b", "a"}, {"c", "b"}, {"b"}} {
-		c := of(t, g.Nodes[i%3])
-		all.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			for range 20 {
-				l, err := c.LockAll(ctx, names, HoldOptions{})
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				if !inside.TryLock() { // all of them need b
-					t.Error("two hold it")
-					return
-				}
-				inside.Unlock()
-				mustRelease(t, l)
-			}
-		})
-	}
-	all.Wait()
-	c := of(t, g.Nodes[0])
-	l := mustHold(t, c, "b", LockOptions{})
-	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, HoldOptions{}); !errors.Is(err, ErrHeld) {
-		t.Errorf("without waiting: %v", err)
-	}
-	mustRelease(t, l)
 }

@@ -146,9 +146,11 @@ func halfRequestsMakeRoom(t *testing.T, half string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	api := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
+	handled := make(recorder, most+1)
+	api := httpapi.New(httpapi.Config{Node: newFakeNode(), Recorder: handled}).Handler()
 	s, done := httpapi.NewServer(api, nil, httpapi.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
-	counts := http.StateNew // from when on the connection is idle
+	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // only the connection limit may close a connection
+	counts := http.StateNew                   // from when on the connection is idle
 	if strings.Contains(half, "\r\n\r\n") {
 		counts = http.StateActive
 	}
@@ -175,10 +177,8 @@ func halfRequestsMakeRoom(t *testing.T, half string) {
 			t.Fatal(err)
 		}
 		<-begun
-		if strings.Contains(half, "evil") { // the connection is idle from its refusal on
-			if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
-				t.Fatal(err)
-			}
+		if strings.Contains(half, "evil") {
+			receive(t, handled) // the connection is idle once its request has been rejected
 		}
 		halves = append(halves, c)
 	}
@@ -225,7 +225,16 @@ func wantClosed(t *testing.T, c net.Conn) {
 // for it before the answer leaves, or after.
 func TestRequestWithoutItsBodyIsAnsweredAndOver(t *testing.T) {
 	t.Parallel()
-	addr := serve(t, httpapi.Config{Node: newFakeNode()})
+	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(), nil, nil)
+	s.ReadTimeout /= 10 // the test runs in real time
+	done := make(chan struct{})
+	go func() { defer close(done); _ = s.Serve(l) }()
+	t.Cleanup(func() { _ = s.Close(); <-done })
+	addr := l.Addr().String()
 	for name, request := range map[string]string{
 		"a probe":    "GET /livez HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",
 		"a stranger": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",

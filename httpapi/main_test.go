@@ -4,10 +4,10 @@ import (
 	"os"
 	"testing"
 
-	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestMain(m *testing.M) {
-	chaos.AtOnce(16) // they wait for time limits of the server
+	testenv.SetParallel(16) // they wait for time limits of the server
 	os.Exit(m.Run())
 }

@@ -7,13 +7,15 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestHistory_Random_NoTwoBelieveToHold plays random calls of a few leases and remembers what each caller was
 // told. Unlike the twin of [TestStateMachineIsLikeItsNaiveTwin], it knows nothing of how the state works, so both
 // cannot have the same wrong idea.
 func TestHistory_Random_NoTwoBelieveToHold(t *testing.T) {
-	for range 3000 {
+	for range testenv.Cases(500, 3000) {
 		seed := rand.Uint64()
 		if b := newBeliefs(t, seed); !b.play() {
 			for _, line := range b.log {

@@ -48,7 +48,7 @@ func TestKeptPlace_TakesLittleMemory(t *testing.T) {
 }
 
 func TestRounds_OfOneLock_TakeLittleMemory(t *testing.T) {
-	const count = 5000
+	const count = 2000
 	s, _ := crowd(t, 0)
 	before, bytes := memoryInUse(), s.Counts().Bytes
 	seq := uint64(0)

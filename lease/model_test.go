@@ -10,13 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"pgregory.net/rapid"
 )
 
 // everydayChecks is how many sequences each half of the test plays without flags. For a long run:
 //
 //	go test ./lease -run TestStateMachineIsLikeItsNaiveTwin -rapid.checks=1000000
-const everydayChecks = 3_000
+var everydayChecks = testenv.Cases(1_000, 3_000)
 
 // TestStateMachineIsLikeItsNaiveTwin plays random histories to a State and to its twin and compares
 // every answer and, after every entry, the whole of what they hold. With the same history it shows

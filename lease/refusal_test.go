@@ -41,8 +41,9 @@ func TestSession_LargeResults_AreBounded(t *testing.T) {
 	for i := range last {
 		c := acquire(fmt.Sprint("l", i), fmt.Sprint("o", i), metadata(big...))
 		c.Identity = Identity{Session: id, Seq: i + 1, Low: 1}
-		r.held(r.apply(c)[0])
+		r.held(r.applyUnchecked(c)[0])
 	}
+	r.check()
 	if live, _ := r.s.sessions.Get(id); live.bytes > MaxSessionBytes || live.low < 2 || live.results.Len() < int(last)/2 {
 		t.Errorf("%d results take %d bytes", live.results.Len(), live.bytes)
 	}

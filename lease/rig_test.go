@@ -46,10 +46,17 @@ func (r *rig) openSession(node string) SessionID {
 // apply applies one entry of these very commands.
 func (r *rig) apply(commands ...Command) []Result {
 	r.t.Helper()
+	results := r.applyUnchecked(commands...)
+	r.check()
+	return results
+}
+
+// applyUnchecked is like apply, but does not check the invariants, which takes time in proportion to
+// the size of the state. A test that builds a large state calls check once at the end.
+func (r *rig) applyUnchecked(commands ...Command) []Result {
 	r.index++
 	results, events := r.s.Apply(r.index, r.term, Entry{Term: r.term, Now: r.now, Wall: r.wall, Commands: commands})
 	r.events = events
-	r.check()
 	return results
 }
 

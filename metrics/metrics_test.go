@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 var busy = Gauges{
@@ -216,12 +217,8 @@ func TestExpositionIsLintFree(t *testing.T) {
 	for _, p := range problems {
 		t.Errorf("promlint: %s: %s", p.Metric, p.Text)
 	}
-	promtool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Log("PROMTOOL NOT FOUND: only the linter inside client_golang ran (Debian: apt-get install prometheus)")
-		return
-	}
-	cmd := exec.Command(promtool, "check", "metrics")
+	testenv.Require(t, "promtool")
+	cmd := exec.Command("promtool", "check", "metrics")
 	cmd.Stdin = strings.NewReader(scrapeText(t, m, ""))
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out

@@ -2,16 +2,17 @@ package raftnode
 
 import (
 	"os"
+	"runtime"
 	"runtime/debug"
 	"testing"
 
-	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestMain has the garbage collector run seldom. Groups in fake time are small, and it took a
-// quarter of their processor time.
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(800)
-	chaos.AtOnce(8) // some wait for real disks and sockets
+	// Simulated clusters are small and allocate quickly, so the default setting spends a quarter of
+	// the CPU time on garbage collection. A much larger heap is slower again, because of cache misses.
+	debug.SetGCPercent(400)
+	testenv.SetParallel(runtime.GOMAXPROCS(0) + 1) // one test runs in real time, and mostly waits
 	os.Exit(m.Run())
 }

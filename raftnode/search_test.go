@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 var (
@@ -23,7 +24,7 @@ var (
 )
 
 // everydaySeeds is how many histories TestSearch runs without flags.
-const everydaySeeds = 3
+var everydaySeeds = uint64(testenv.Cases(1, 3))
 
 // TestSearch runs random histories of a group: clients, faults that strike at the moment of an
 // event, and calm phases in which the group must serve again. Each seed is one history.
@@ -40,7 +41,7 @@ func TestSearch(t *testing.T) {
 			return time.Since(begin) < *searchFor
 		}
 		// The acts of a history are drawn, and can lack clients. Then a few more histories follow.
-		return seed < *searchSeed+everydaySeeds || seed < *searchSeed+5*everydaySeeds && !sum.didEnough()
+		return seed < *searchSeed+everydaySeeds || seed < *searchSeed+15 && !sum.didEnough()
 	}
 	t.Run("all", func(t *testing.T) {
 		for i := range 2 {

@@ -339,7 +339,7 @@ func (w *world) eventually(limit time.Duration, what string, cond func() bool) t
 		if time.Since(begin) > limit {
 			w.t.Fatalf("%s: not within %v", what, limit)
 		}
-		time.Sleep(2 * time.Millisecond)
+		time.Sleep(max(2*time.Millisecond, time.Since(begin)/200)) // long waits need less resolution
 	}
 	return time.Since(begin)
 }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package doctor_test
 
 import (
@@ -5,10 +7,11 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestMain builds the program for the tests with real sidecars.
 func TestMain(m *testing.M) {
-	chaos.AtOnce(4)
+	testenv.SetParallel(4)
 	os.Exit(chaos.Main(m))
 }

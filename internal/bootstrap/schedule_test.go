@@ -6,11 +6,13 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"pgregory.net/rapid"
 )
 
@@ -19,9 +21,9 @@ var given bool
 
 // schedules is how many random ones each property sees, unless -rapid.checks says otherwise;
 // histories is how many of ten nodes.
-const (
-	schedules = "400"
-	histories = "10"
+var (
+	schedules = testenv.Cases(100, 400)
+	histories = testenv.Cases(3, 10)
 )
 
 func TestMain(m *testing.M) {
@@ -32,10 +34,10 @@ func TestMain(m *testing.M) {
 }
 
 // checks holds a property against so many random cases.
-func checks(t *testing.T, n string, property func(*rapid.T)) {
+func checks(t *testing.T, n int, property func(*rapid.T)) {
 	t.Helper()
 	if !given {
-		_ = flag.Set("rapid.checks", n)
+		_ = flag.Set("rapid.checks", strconv.Itoa(n))
 	}
 	rapid.Check(t, property)
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // dnsServer is a DNS server on loopback, over UDP and TCP. It answers from a zone for names below
@@ -207,8 +209,7 @@ func TestHost_DNSRefusesNamesOutsideCluster_IsNoFault(t *testing.T) {
 	// in a mount namespace of its own
 	program := []string{"-rm", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, conf}
 	if out, err := exec.Command("unshare", append(program, "true")...).CombinedOutput(); err != nil {
-		t.Logf("NOT TESTED, a process cannot get its own resolv.conf here: %v %s", err, out)
-		return
+		testenv.Unavailable(t, "cannot mount a private resolv.conf with unshare: %v %s", err, out)
 	}
 	child := exec.Command("unshare", append(program, os.Args[0], "-test.run=^"+t.Name()+"$")...)
 	child.Env = append(os.Environ(), inSearch+"=1")

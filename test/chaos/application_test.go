@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // application is what holds locks in real life: processes, started by a shell, that print what a
@@ -117,7 +120,7 @@ func groupTerm(g *chaos.Group) (highest uint64) {
 // TestKilledHoldersLockGoesToTheNextWaiterAtOnce kills real processes that hold with a TTL of a
 // minute. Who waits in line, at another sidecar, holds within a second.
 func TestKilledHoldersLockGoesToTheNextWaiterAtOnce(t *testing.T) {
-	chaos.Need(t, "curl")
+	testenv.Require(t, "curl")
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	path := "/v1/locks/job"
@@ -164,7 +167,7 @@ func TestKilledHoldersLockGoesToTheNextWaiterAtOnce(t *testing.T) {
 // TestScriptThatDiesAloneLosesItsHoldAtTheNextFrame kills the reader of what curl prints, and not
 // curl: that ends when it has something to print.
 func TestScriptThatDiesAloneLosesItsHoldAtTheNextFrame(t *testing.T) {
-	chaos.Need(t, "curl")
+	testenv.Require(t, "curl")
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	const ttl, every = 9 * time.Second, 3 * time.Second // the longest silence is a third of the TTL
@@ -188,7 +191,7 @@ func TestScriptThatDiesAloneLosesItsHoldAtTheNextFrame(t *testing.T) {
 // TestStoppedApplicationKeepsItsHold stops a process that holds, for several times the TTL: it is
 // not dead.
 func TestStoppedApplicationKeepsItsHold(t *testing.T) {
-	chaos.Need(t, "curl")
+	testenv.Require(t, "curl")
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	const ttl = time.Second

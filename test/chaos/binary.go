@@ -1,18 +1,15 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 )
 
@@ -22,36 +19,25 @@ const program = "github.com/sidelock/sidelock"
 var binary string
 
 // Binary returns the path of the program under test.
-func Binary() string { return binary }
+func Binary() string {
+	dependOnSources()
+	return binary
+}
+
+// sourceDirs lists the directories of this module's packages that are linked into the program.
+var sourceDirs []string
+
+// dependOnSources makes go test's result cache depend on the program's source code. The cache knows
+// only the packages that a test imports and the files that it opens while tests run, so it would
+// otherwise report a stale success after a change to the server.
+func dependOnSources() {
+	for _, dir := range sourceDirs {
+		_, _ = os.ReadDir(dir) // the cache records the attempt, whatever its result
+	}
+}
 
 // Main builds the program, runs the tests of a package and returns the exit code.
 func Main(m *testing.M) int { return Around(m.Run) }
-
-// AtOnce lets n tests of a package run at the same time, unless -parallel is given. Tests with
-// processes mostly wait for timeouts and for faults to take effect. There may thus be more of them
-// than processors. TestMain calls AtOnce first.
-func AtOnce(n int) {
-	flag.Parse()
-	chosen := false
-	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "test.parallel" })
-	if chosen {
-		return
-	}
-	if err := flag.Set("test.parallel", strconv.Itoa(n)); err != nil {
-		panic(err)
-	}
-}
-
-// RestoreSignals gives signals their default effect in the processes that tests start. Otherwise the
-// processes ignore what this one ignores: SIGHUP under nohup, SIGINT and SIGQUIT in the background
-// of a script.
-func RestoreSignals() {
-	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT} {
-		if signal.Ignored(s) {
-			signal.Notify(make(chan os.Signal, 1), s)
-		}
-	}
-}
 
 // Around builds the program and then calls run. It is Main for tests that need something before
 // they begin.
@@ -66,6 +52,12 @@ func Around(run func() int) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	dirs, err := goCommand("list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.Dir}}{{end}}", program)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	sourceDirs = strings.Split(strings.TrimSpace(dirs), "\n")
 	go startProcesses()
 	return run()
 }
@@ -82,48 +74,52 @@ func Build(t testing.TB, version, tags string) string {
 	return path
 }
 
-// build builds a program into dir and returns its path. It does not use the race detector, which slows the
-// processes down so much that it changes their timing.
+// build builds a program into dir and returns its path. It uses the build tags and the cgo setting of
+// the running test binary, so that it reuses the packages that were compiled for the tests. It does
+// not use the race detector, which slows the processes down enough to change their timing.
 func build(dir, target, tags string) (string, error) {
 	path := filepath.Join(dir, "sidelock")
+	// Unlike "go build", "go run" keeps the linked program in Go's build cache. Only the first test
+	// package links it, and the others copy it.
+	_, err := goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "cp", target, path)
+	return path, err
+}
+
+// goCommand runs the go command in the program's own module and returns its standard output. The
+// module of the calling test may be another one, which lacks the program's dependencies.
+func goCommand(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), buildWithin)
 	defer cancel()
-	// Build in the program's own module: the module of another test has only the dependencies that
-	// it imports itself.
 	module, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", program).Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module %s: %w", program, err)
 	}
-	// Unlike "go build", "go run" keeps the linked program in Go's cache. So only the first of all
-	// packages with such tests links it, and the others copy it.
-	// Without the release's tag, Go would first compile a large library that gin does not need.
-	cmd := exec.CommandContext(ctx, "go", "run", "-tags", "nomsgpack,"+tags, "-exec", "cp", target, path)
-	cmd.Dir, cmd.Env = strings.TrimSpace(string(module)), BuildEnv()
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w\n%s", target, err, out)
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir, cmd.Env, cmd.Stderr = strings.TrimSpace(string(module)), BuildEnv(), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, &stderr)
 	}
-	return path, nil
+	return string(out), nil
 }
 
-// BuildEnv returns the environment for a build of a program under test. Cgo is on or off as in the
-// tests themselves, so that each library is compiled only once. With the race detector it is off,
-// as in a release.
+// BuildEnv returns the environment for building a program under test. Cgo is enabled if it is enabled
+// for the tests, so that each library is compiled only once.
 func BuildEnv() []string {
-	cgo, race := "0", false
+	return append(os.Environ(), "CGO_ENABLED="+buildSetting("CGO_ENABLED"))
+}
+
+// buildSetting returns a setting that the running test binary was built with, or "" if it was not set.
+func buildSetting(key string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
-			switch s.Key {
-			case "CGO_ENABLED":
-				cgo = s.Value
-			case "-race":
-				race = true
+			if s.Key == key {
+				return s.Value
 			}
 		}
 	}
-	if race {
-		cgo = "0"
-	}
-	return append(os.Environ(), "CGO_ENABLED="+cgo)
+	return ""
 }
 
 // starts takes requests to start a process. Each is answered with the error of the start.

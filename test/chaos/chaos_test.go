@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 var (
@@ -24,7 +27,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	chaos.AtOnce(10)
+	testenv.SetParallel(10)
 	os.Exit(chaos.Main(m))
 }
 

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -149,8 +151,6 @@ func readDir(t *testing.T, dir string) onDisk {
 // TestRecoveryThatIsKilledAnywhereIsTakenUp (P2, P15): it has happened as a whole, or not at all,
 // or the directory says to run it again; and run again it comes to the same, once.
 func TestRecoveryThatIsKilledAnywhereIsTakenUp(t *testing.T) {
-	chaos.LeaveToCI(t, "TestQuorumIsLostAndRecovered",
-		"internal/store: TestRecoveryThatWasCutOffGoesOnAndIsRefusedUntilThen")
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	n := g.Others(g.Leader())[0]

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // InjectDisk changes the result of system calls on all threads of the running process. what is an
@@ -18,7 +20,7 @@ import (
 // when stop is called.
 func (n *Node) InjectDisk(what string) (stop func()) {
 	n.t.Helper()
-	Need(n.t, "strace")
+	testenv.Require(n.t, "strace")
 	log := n.log + ".strace"
 	said, err := os.Create(log)
 	if err != nil {
@@ -87,13 +89,13 @@ func (n *Node) WaitFor(within time.Duration) int {
 // calls, one a line, and the program's output. A program that a rule has killed is no error.
 func Traced(t testing.TB, rules []string, args ...string) (calls []string, printed string) {
 	t.Helper()
-	Need(t, "strace")
+	testenv.Require(t, "strace")
 	log := filepath.Join(t.TempDir(), "calls")
 	options := []string{"-f", "-qq", "-o", log}
 	for _, r := range rules {
 		options = append(options, "-e", r)
 	}
-	cmd := exec.Command("strace", append(append(options, binary), args...)...)
+	cmd := exec.Command("strace", append(append(options, Binary()), args...)...)
 	// With one processor, one thread makes nearly all calls. A count of strace for a thread is then
 	// one for the program.
 	cmd.Env = []string{"GOMAXPROCS=1", "PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(log)}
@@ -112,7 +114,7 @@ func Traced(t testing.TB, rules []string, args ...string) (calls []string, print
 // Program runs the program to its end and returns its output and exit code.
 func Program(t testing.TB, args ...string) (printed string, code int) {
 	t.Helper()
-	cmd := exec.Command(binary, args...)
+	cmd := exec.Command(Binary(), args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
 	cmd.SysProcAttr = attributes()
 	out, err := cmd.CombinedOutput()

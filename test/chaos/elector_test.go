@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
@@ -210,7 +213,7 @@ func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 // TestElector_ReadinessProbe_FindsLeader runs the probe that manifests have.
 func TestElector_ReadinessProbe_FindsLeader(t *testing.T) {
 	t.Parallel()
-	chaos.Need(t, "curl", "grep")
+	testenv.Require(t, "curl", "grep")
 	all := electors(t)
 	ready := func(e *elector) bool {
 		line := "curl -v --silent http://" + e.http + "/ 2>&1 | grep $HOSTNAME"

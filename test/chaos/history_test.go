@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -207,3 +208,5 @@ func (h *history) kinds() (streams, elections int) {
 	}
 	return streams, elections
 }
+
+func isElection(name string) bool { return strings.HasPrefix(name, "elections/") }

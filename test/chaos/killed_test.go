@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -14,7 +16,6 @@ import (
 // many acquires that come in through a follower. What was acknowledged is held; what was refused is
 // not; what is unknown settles when it is repeated.
 func TestEachAcquireHoldsOnceWhenTheRaftLeaderIsKilledAmongThem(t *testing.T) {
-	chaos.LeaveToCI(t, "TestRandomFaultsBreakNoPromise", "raftnode: TestRetryAfterAnUnknownOutcomeHasOneEffect")
 	t.Parallel()
 	const total, killAt, clients = 200, 60, 8
 	g := chaos.Start(t, 3)

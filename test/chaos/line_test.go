@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const linePath = "/v1/locks/line"
@@ -188,7 +191,7 @@ func diesAsAProcess(w *inLine, ctx context.Context) {
 // are granted in the order in which they came, each as soon as the one before has let go, been
 // killed or expired, and none who has left. An observer reads it from the events.
 func TestFiftyWaitersAreServedInOrderThroughLeaderChanges(t *testing.T) {
-	chaos.Need(t, "curl")
+	testenv.Require(t, "curl")
 	t.Parallel()
 	const waiters = 50
 	g := chaos.StartLinked(t, 3)

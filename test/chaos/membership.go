@@ -19,7 +19,7 @@ var drainsFor = []string{"--drain-timeout", "10s"}
 // Empty returns a group without any sidecar, for tests that add them one by one.
 func Empty(t testing.TB) *Group {
 	t.Helper()
-	if binary == "" {
+	if Binary() == "" {
 		t.Fatal("the package needs a TestMain that calls chaos.Main")
 	}
 	return &Group{t: t, root: ShortDir(t)}

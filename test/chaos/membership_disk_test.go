@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -11,7 +13,6 @@ import (
 // takes one's disk away, and starts all again, the one without a disk first. Of a group with spares
 // each kind loses its disk once.
 func TestGroupThatIsStoppedAtOnceAndLosesADiskForgetsNothing(t *testing.T) {
-	chaos.LeaveToCI(t, "TestGroupKilledAtOnceForgetsNothing", "raftnode: TestAWipedNodeComesBackAsANewMember")
 	t.Parallel()
 	size, full, kinds := 3, want{voters: 3}, []string{"leader"}
 	if *long {

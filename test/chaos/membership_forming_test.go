@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -24,8 +26,6 @@ type formation struct {
 // own that is partial at first. Whatever they know at a time, there is never a second group; and
 // once all know all, there is one of all.
 func TestFreshSidecarsFormOneGroupOrNone(t *testing.T) {
-	chaos.LeaveToCI(t, "TestThreeProcessesFormOneGroupThatAnswersThroughEach",
-		"internal/bootstrap: TestOneGroupOverAnySchedule, TestAMajorityIsOneGroupWhateverDiscoverySays")
 	t.Parallel()
 	formations, seeds := []formation{{6, 4, false}, {6, 3, true}}, 1
 	if *long {

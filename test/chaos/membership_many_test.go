@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -21,8 +23,6 @@ const (
 // TestManySidecarsComeAndGo: however many there are, three vote and two stand ready. All others are
 // agents, at which locks work as anywhere.
 func TestManySidecarsComeAndGo(t *testing.T) {
-	chaos.LeaveToCI(t, "TestGroupGrowsFromOneToFiveAndShrinksAgain",
-		"raftnode: TestEverySidecarHasARoleAndAllCanDoTheSame")
 	t.Parallel()
 	more := 9
 	if *long {

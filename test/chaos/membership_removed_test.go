@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -12,8 +14,6 @@ import (
 // too, while they run. Each goes on as an agent, without a restart and after one, with its disk,
 // and is a member again when one is missing.
 func TestRemovedMemberGoesOnAsAnAgent(t *testing.T) {
-	chaos.LeaveToCI(t, "TestMembersAreShownAndRemovedByTheCommands",
-		"raftnode: TestARemovedMemberGoesOnAsAnAgentAndComesBack")
 	t.Parallel()
 	g := chaos.Empty(t)
 	for _, name := range chaos.Numbered("n", 4) {

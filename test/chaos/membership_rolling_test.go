@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -12,7 +14,6 @@ import (
 // TestRollingRestartLosesNothing stops one sidecar after the other in order, and starts it again on
 // its disk.
 func TestRollingRestartLosesNothing(t *testing.T) {
-	chaos.LeaveToCI(t, "TestGroupComesBackFromAnyChange", "TestDrainingSidecarLeavesItsHoldsAlone")
 	t.Parallel()
 	rounds := 1
 	if *long {
@@ -39,7 +40,6 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 // name and an empty disk, and when it is ready an old one is told to stop. Those of the last
 // release are found by all that are there, as by a headless service.
 func TestEverySidecarIsReplacedByAFreshOne(t *testing.T) {
-	chaos.LeaveToCI(t, "TestAllVotersLeaveAtOnceWhenAsManyFreshOnesAreThere", "TestGroupComesBackFromAnyChange")
 	t.Parallel()
 	size, full := 3, want{voters: 3}
 	if *long {
@@ -88,7 +88,6 @@ func TestEverySidecarIsReplacedByAFreshOne(t *testing.T) {
 // TestRollout_MachineDown_DeploymentKeepsService does what a Deployment does while a machine is down: a
 // new pod takes the vote of the lost one before another pod stops.
 func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
-	chaos.LeaveToCI(t, "TestEverySidecarIsReplacedByAFreshOne")
 	t.Parallel()
 	g := chaos.Empty(t)
 	list := newList(t)

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -61,8 +63,6 @@ func (f files) certificate(ca *testca.CA, name, cluster string, change ...func(*
 // only know the peer ports be silent, slow and loud there, while the group serves. Each sidecar is
 // told why and what to do, and so is who runs the group.
 func TestStrangersAreRefusedAndDisturbNobody(t *testing.T) {
-	chaos.LeaveToCI(t, "TestNodeOfAnotherClusterIsRefused",
-		"internal/peer: TestSecretsDecideWhoMayTalk, TestCertificatesDecideWhoMayTalk, TestPlaintextAndTLSDoNotMix")
 	t.Parallel()
 	f := files{t, t.TempDir()}
 	ours, theirs := testca.New(t), testca.New(t)

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -88,7 +90,6 @@ func TestTwinOfALivingSidecarIsRefused(t *testing.T) {
 // TestDirectoryThatWasRolledBackIsRefused stops a sidecar, puts back what its directory was before,
 // and starts it: the others refuse it, and it ends with the reason and the way out.
 func TestDirectoryThatWasRolledBackIsRefused(t *testing.T) {
-	chaos.LeaveToCI(t, "TestTwinOfALivingSidecarIsRefused", "raftnode: TestADirectoryThatWentBackIsKeptOut")
 	t.Parallel()
 	g := chaos.Start(t, 3, "--drain-timeout", "1s")
 	tr := startTraffic(t, g.Nodes...)

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -14,7 +16,6 @@ import (
 // in its place within the time that is promised; the one that was wiped comes back under its name
 // as a new member, and what it was before is gone from the list.
 func TestSpareTakesThePlaceOfEachWipedVoter(t *testing.T) {
-	chaos.LeaveToCI(t, "TestGroupComesBackFromAnyChange", "raftnode: TestADeadVoterIsReplacedByASpareAndTheSpareByAnAgent")
 	t.Parallel()
 	size, full := 4, want{voters: 3, spares: 1}
 	if *long {

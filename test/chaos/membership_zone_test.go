@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -11,7 +13,6 @@ import (
 // Raft leader. One voter was there, the others are a majority, and a spare of a zone that is left
 // votes in its place.
 func TestLostZoneCostsOneVoter(t *testing.T) {
-	chaos.LeaveToCI(t, "TestMembersAreShownAndRemovedByTheCommands", "raftnode/internal/autopilot: TestTheRule")
 	t.Parallel()
 	g := chaos.Empty(t)
 	zones := map[string][]*chaos.Node{}

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // PostgresPrograms returns the directory of initdb and postgres, which Debian keeps out of PATH. It skips the test
@@ -21,7 +23,7 @@ func PostgresPrograms(t testing.TB) string {
 	}
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil || len(found) == 0 {
-		Lacking(t, "PostgreSQL")
+		testenv.Unavailable(t, "PostgreSQL is not installed")
 	}
 	return filepath.Dir(found[len(found)-1])
 }

@@ -1,3 +1,5 @@
+//go:build e2e && long
+
 package chaos_test
 
 import (
@@ -21,7 +23,6 @@ const failures = 5
 // Links delay bytes and the set-up of connections, but not the refusal of one. They lose no packets, and
 // there is no TLS, whose handshake would add a round trip to each new connection.
 func TestTable_TwoRegions(t *testing.T) {
-	chaos.LeaveToLong(t)
 	var rows strings.Builder
 	for _, c := range []struct {
 		roundTrip time.Duration
@@ -112,7 +113,6 @@ func holderMain(sidecar string) error {
 // TestTable_LostLock measures the row of sidelock in docs/comparison.md. First only the sidecar of the
 // holder is paused, then the holder too, each until another has the lock.
 func TestTable_LostLock(t *testing.T) {
-	chaos.LeaveToLong(t)
 	g := chaos.Start(t, 3)
 	var before, after []time.Duration
 	for range failures {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -9,13 +11,11 @@ import (
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // TestVanishedMachineKeepsItsHoldToItsDeadlineThroughTLS: TLS hides neither that nothing is
 // acknowledged any more, nor that this is no close.
 func TestVanishedMachineKeepsItsHoldToItsDeadlineThroughTLS(t *testing.T) {
-	chaos.LeaveToCI(t, "TestVanishedMachineKeepsItsHoldToItsDeadline", "TestApplicationThatDiesIsNoticedAtOnceThroughTLS")
 	t.Parallel()
 	w := startWalled(t, "keys:\n"+keyEntry("job", oldKey))
 	const ttl = 4 * time.Second

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -298,8 +300,6 @@ func TestApplicationThatDiesIsNoticedAtOnceThroughTLS(t *testing.T) {
 
 // TestWhoMayCallWhatIsAnsweredExactlyByARealProcess sends the table of the API's own tests.
 func TestWhoMayCallWhatIsAnsweredExactlyByARealProcess(t *testing.T) {
-	chaos.LeaveToCI(t, "TestHoldOutlivesTheKeyAndTheCertificateThatItBeganWith",
-		"httpapi: TestWhoMayCallWhatIsAnsweredExactly")
 	t.Parallel()
 	w := startWalled(t, apitest.KeysFile)
 	check, err := openapicheck.New(api.OpenAPI())

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos_test
 
 import (
@@ -74,8 +76,6 @@ func (w *worker) name() string {
 	}
 	return fmt.Sprintf("%s/cold-%d", space, w.rng.IntN(coldNames))
 }
-
-func isElection(name string) bool { return strings.HasPrefix(name, "elections/") }
 
 func (w *worker) any() *chaos.Node {
 	if w.circle != nil {

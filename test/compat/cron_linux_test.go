@@ -1,7 +1,8 @@
+//go:build long
+
 package compat
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,16 +12,14 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestCron_SummerTimeBegins_JobsRunOnce has a time zone of its own, whose summer time begins in two
 // minutes. The job of half past two, which the clock leaves out, is due then. Three machines share one
 // cron, and have a sidecar each.
 func TestCron_SummerTimeBegins_JobsRunOnce(t *testing.T) {
-	if flag.Lookup("test.run").Value.String() == "" {
-		t.Skip("takes 5 minutes, and needs root and Debian's cron: name it with -run")
-	}
-	chaos.Need(t, "cron", "zic", "unshare")
+	testenv.Require(t, "cron", "zic", "unshare")
 	g, dir := chaos.Start(t, 3), t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestMain runs the tests. A process that a test starts as a scheduler runs jobs instead.
@@ -13,6 +14,6 @@ func TestMain(m *testing.M) {
 		schedulerMain(sidecar, os.Args[1], os.Args[2])
 		return
 	}
-	chaos.AtOnce(4)
+	testenv.SetParallel(4)
 	os.Exit(chaos.Main(m))
 }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package conformance
 
 import (
@@ -12,11 +14,11 @@ import (
 
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestClient_TLSAndKey_Works also has a key in a file, and a wrong one.
 func TestClient_TLSAndKey_Works(t *testing.T) {
-	leaveToCI(t)
 	t.Parallel()
 	const key = "a-key-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"
 	dir, ca := t.TempDir(), testca.New(t)
@@ -75,7 +77,7 @@ func TestClient_OwnTests_Pass(t *testing.T) {
 		"javascript": {"node", "--test", "test.mjs"},
 	} {
 		t.Run(dir, func(t *testing.T) {
-			chaos.Need(t, command[0])
+			testenv.Require(t, command[0])
 			run := exec.Command(command[0], command[1:]...)
 			run.Dir, run.Env = filepath.Join("..", "..", "sdk", dir), append(os.Environ(), "SIDELOCK_SERVER=http://"+n.API)
 			out, err := run.CombinedOutput()
@@ -92,7 +94,7 @@ func TestClient_OwnTests_Pass(t *testing.T) {
 // Python and JavaScript have the same in their own language.
 func TestJava_EndOfRound_FindsAnotherSidecar(t *testing.T) {
 	t.Parallel()
-	chaos.Need(t, "java")
+	testenv.Require(t, "java")
 	nodes := chaos.Start(t, 3).Nodes
 	host, port, err := net.SplitHostPort(nodes[0].API)
 	if err != nil {

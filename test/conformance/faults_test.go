@@ -1,3 +1,5 @@
+//go:build e2e
+
 package conformance
 
 import (
@@ -18,14 +20,6 @@ const ttl = 5
 
 // hearWithin is how soon a work must stop if its lock was lost while its program was stopped.
 const hearWithin = 1500 * time.Millisecond
-
-// leaveToCI skips a test that is too slow for every run of go test ./..., unless a client is to be tested.
-func leaveToCI(t *testing.T) {
-	t.Helper()
-	if *otherProgram == "" {
-		chaos.LeaveToCI(t)
-	}
-}
 
 // TestClient_ManyWorks_OneAtATime has works of one program take the same lock, through one lock object
 // if the client has such. A work that fails releases it, too.
@@ -76,7 +70,6 @@ func (p *program) awaitOne(works map[string]string) (in line) {
 
 // TestClient_LockIsHeld_SaysSo also takes a lock again, which must then last beyond its TTL.
 func TestClient_LockIsHeld_SaysSo(t *testing.T) {
-	leaveToCI(t)
 	beside(t, func(g *group, all []*program) {
 		for _, p := range all {
 			p.take("first", p.lock("again"), 2)
@@ -137,7 +130,6 @@ func TestClient_NoMajority_FailsSooner(t *testing.T) {
 // TestClient_SidecarRestarts_KeepsLock has the work go on beyond its TTL, and then its lock is free at once.
 // So is that of a work that has ended during the outage, and its round is done.
 func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
-	leaveToCI(t)
 	const long = 2 * ttl
 	beside(t, func(g *group, all []*program) {
 		granted := map[*program]<-chan time.Time{}
@@ -220,7 +212,6 @@ func TestClient_LockTakenAway_StopsInTime(t *testing.T) {
 // TestClient_AnswersLate_StopsInTime has the network deliver the last answers of a sidecar seconds after
 // its death. They say how long the locks were valid then: the sidecar has just renewed them.
 func TestClient_AnswersLate_StopsInTime(t *testing.T) {
-	leaveToCI(t)
 	t.Parallel()
 	const long = 2 * ttl
 	nodes := chaos.Start(t, 3)
@@ -251,7 +242,6 @@ func TestClient_AnswersLate_StopsInTime(t *testing.T) {
 // TestClient_ProgramPaused_HearsOfLoss stops the programs for longer than the TTL. If the sidecar keeps the
 // locks meanwhile, the works may go on. Then the programs are stopped while the sidecar hangs.
 func TestClient_ProgramPaused_HearsOfLoss(t *testing.T) {
-	leaveToCI(t)
 	beside(t, func(g *group, all []*program) {
 		granted := map[*program]<-chan time.Time{}
 		for _, p := range all {

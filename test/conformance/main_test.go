@@ -1,3 +1,5 @@
+//go:build e2e
+
 package conformance
 
 import (
@@ -7,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -14,7 +17,7 @@ func TestMain(m *testing.M) {
 		runGoProgram()
 		return
 	}
-	chaos.AtOnce(3)
+	testenv.SetParallel(3)
 	os.Exit(chaos.Around(func() int {
 		defer func() { _ = os.RemoveAll(classes) }()
 		if err := compile(); err != nil {

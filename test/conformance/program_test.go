@@ -1,3 +1,5 @@
+//go:build e2e
+
 package conformance
 
 import (
@@ -16,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const answerWithin = 30 * time.Second // for a line of a program on a busy machine
@@ -42,7 +45,7 @@ func languages(t *testing.T) []language {
 		if _, err := exec.LookPath(l.command[0]); err == nil {
 			all = append(all, l)
 		} else {
-			t.Run(l.name, func(t *testing.T) { chaos.Need(t, l.command[0]) })
+			t.Run(l.name, func(t *testing.T) { testenv.Require(t, l.command[0]) })
 		}
 	}
 	return all

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package docker_test
 
 import (
@@ -6,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const maxImage = 25 << 20 // bytes
@@ -23,8 +25,8 @@ const maxImage = 25 << 20 // bytes
 // TestImageAndGroup builds the image, looks at it, and runs it: alone, and as the group of
 // compose.yaml.
 func TestImageAndGroup(t *testing.T) {
-	if !haveDocker(t) {
-		return
+	if _, err := command(t, "", nil, "docker", "version", "--format", "{{.Server.Version}}"); err != nil {
+		testenv.Unavailable(t, "no Docker engine is running: %v", err)
 	}
 	build(t)
 	t.Run("image", testImage)
@@ -262,25 +264,19 @@ func (g *group) prometheus(query, want string) {
 	})
 }
 
-// composeCommand is Docker Compose as it is called here; nil, and loudly, if it is not.
+// composeCommand returns the command that runs Docker Compose on this machine.
 func composeCommand(t *testing.T) []string {
 	t.Helper()
 	if _, err := command(t, "", nil, "docker", "compose", "version"); err == nil {
 		return []string{"docker", "compose"}
 	}
-	if _, err := exec.LookPath("docker-compose"); err == nil {
-		return []string{"docker-compose"}
-	}
-	fmt.Fprintf(os.Stderr, "\n!! NOT TESTED: there is no Docker Compose here, so compose.yaml is not run\n\n")
-	return nil
+	testenv.Require(t, "docker-compose")
+	return []string{"docker-compose"}
 }
 
 // testScale runs three copies of an application with one sidecar, and replaces the sidecar.
 func testScale(t *testing.T) {
 	g := &group{t, composeCommand(t), fmt.Sprintf("sidelockscale%d", os.Getpid()), []string{"compose/scale.yaml"}}
-	if g.command == nil {
-		return
-	}
 	curlImage(t)
 	defer func() { g.must("down", "--volumes", "--timeout", "5") }()
 	g.must("up", "--detach", "--no-build", "--scale", "app=3")
@@ -315,9 +311,6 @@ func testScale(t *testing.T) {
 // network.
 func testCompose(t *testing.T) {
 	g := &group{t, composeCommand(t), fmt.Sprintf("sidelocktest%d", os.Getpid()), []string{"compose.yaml", "compose/ui.yaml"}}
-	if g.command == nil {
-		return
-	}
 	curlImage(t)
 	prometheusImage(t)
 	defer func() {

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package docker_test
 
 import (
@@ -20,8 +22,6 @@ import (
 )
 
 var (
-	withDocker = flag.Bool("docker", false,
-		"build and run the image, and the group of compose.yaml, with the Docker engine of this machine")
 	cache = flag.String("cache", "",
 		"a Go build cache for the image's build stage, so that it does not compile what was compiled here")
 	image = flag.String("image", "", "run this image, and do not build one")
@@ -50,22 +50,6 @@ func must(t testing.TB, name string, args ...string) string {
 		t.Fatal(err)
 	}
 	return strings.TrimSpace(out)
-}
-
-// haveDocker tells whether the tests with containers are wanted and possible; where they are wanted
-// and not, loudly.
-func haveDocker(t *testing.T) bool {
-	t.Helper()
-	if !*withDocker {
-		t.Log("run with -docker: it builds an image and starts containers")
-		return false
-	}
-	if _, err := command(t, "", nil, "docker", "version", "--format", "{{.Server.Version}}"); err != nil {
-		fmt.Fprintf(os.Stderr,
-			"\n!! NOT TESTED: no Docker engine answers here, so the image and compose.yaml are not tried: %v\n\n", err)
-		return false
-	}
-	return true
 }
 
 // base makes an image of files of this machine, under the name of one that others pull, if there is

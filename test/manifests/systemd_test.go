@@ -64,7 +64,7 @@ func TestUnitFitsTheProgram(t *testing.T) {
 func TestSystemdTakesTheUnits(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
-		t.Skip("!! UNITS NOT VERIFIED: there is no systemd-analyze (Debian: systemd)")
+		t.Fatalf("%v; install Debian's package systemd, or run .ci/install", err)
 	}
 	dir := t.TempDir()
 	sidecar := filepath.Join(dir, "sidelock.service")

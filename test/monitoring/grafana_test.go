@@ -1,3 +1,5 @@
+//go:build e2e
+
 package monitoring_test
 
 import (
@@ -14,6 +16,7 @@ import (
 
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const dashboardFile = "../../deploy/grafana/sidelock.json"
@@ -22,10 +25,8 @@ const dashboardFile = "../../deploy/grafana/sidelock.json"
 // and a Prometheus that scrapes them: every query of the dashboard must find something, and what
 // happened must show.
 func TestDashboardAndAlertsAreOfSeriesThatThereAre(t *testing.T) {
-	program, found := tool(t, "prometheus")
-	if !found {
-		return
-	}
+	const program = "prometheus"
+	testenv.Require(t, program)
 	queries := dashboard(t)
 	g := chaos.Start(t, 3, slices.Concat(certificates(t), []string{
 		"--ops-addr", "127.0.0.1:0", "--metrics-names", "deploy-waited,deploy-forgotten,deploy-queue,chief", "--raft-timing", "fast"})...)

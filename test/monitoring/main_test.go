@@ -1,24 +1,15 @@
+//go:build e2e
+
 package monitoring_test
 
 import (
 	"os"
-	"os/exec"
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
 func TestMain(m *testing.M) { os.Exit(chaos.Main(m)) }
-
-// tool finds one of Prometheus' programs; false, and a loud line, where it is not to be had.
-func tool(t *testing.T, name string) (path string, found bool) {
-	t.Helper()
-	path, err := exec.LookPath(name)
-	if err != nil {
-		t.Logf("NOT TESTED, %s NOT FOUND: on Debian, apt-get install prometheus", name)
-	}
-	return path, err == nil
-}
 
 func read(t *testing.T, path string) string {
 	t.Helper()

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package monitoring_test
 
 import (
@@ -10,6 +12,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
@@ -19,10 +23,8 @@ const (
 )
 
 func TestPromtoolAcceptsTheAlertsAndTheirCases(t *testing.T) {
-	promtool, found := tool(t, "promtool")
-	if !found {
-		return
-	}
+	const promtool = "promtool"
+	testenv.Require(t, promtool)
 	for _, args := range [][]string{{"check", "rules", rulesFile}, {"test", "rules", rulesTestFile}} {
 		if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %v: %v\n%s", args, err, out)
@@ -32,10 +34,8 @@ func TestPromtoolAcceptsTheAlertsAndTheirCases(t *testing.T) {
 
 // TestEachAlertHasACaseInWhichItFires: where none of the rules ever fires, a case fails for each.
 func TestEachAlertHasACaseInWhichItFires(t *testing.T) {
-	promtool, found := tool(t, "promtool")
-	if !found {
-		return
-	}
+	const promtool = "promtool"
+	testenv.Require(t, promtool)
 	tree := tree(t, rulesFile)
 	rules := rulesOf(tree)
 	for _, rule := range rules {
@@ -67,10 +67,8 @@ func TestEachAlertHasACaseInWhichItFires(t *testing.T) {
 }
 
 func TestPromtoolAcceptsTheConfiguration(t *testing.T) {
-	promtool, found := tool(t, "promtool")
-	if !found {
-		return
-	}
+	const promtool = "promtool"
+	testenv.Require(t, promtool)
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, filepath.Base(rulesFile)), read(t, rulesFile))
 	// Debian's build does not know Kubernetes. Only where the targets come from is replaced: what is

@@ -1,9 +1,9 @@
-// Package mutants holds the seeded bugs: small wrong changes of the code, each of which a named
-// test must catch. A test that has never been seen to fail proves nothing.
+// Package mutants holds the mutation tests. A mutant is a small, deliberate bug, together with the
+// tests that must catch it.
 //
-//	go test ./test/mutants -mutants -timeout 2h   # all of them
-//	go test ./test/mutants -mutants -run 'TestMutants/lifo'
+//	go test -tags long ./test/mutants -run TestMutants -timeout 2h   # all of them
+//	go test -tags long ./test/mutants -run TestMutants/lifo          # one
 //
-// Each is applied through the go command's -overlay, so the tree itself is never touched. The
-// everyday run checks that every seeded bug still fits the code.
+// Mutants are applied with the go command's -overlay flag, so the source tree is never modified.
+// The default test suite only checks that every mutant still applies to the code.
 package mutants

@@ -1,17 +1,9 @@
 package mutants
 
 import (
-	"flag"
-	"fmt"
-	"math/rand/v2"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 )
-
-var searchWithin = flag.Duration("search", 0, "have random histories look for each of the searched bugs, for so long at most")
 
 // searched names the seeded bugs that TestSearch of package raftnode finds from scratch. Where another
 // layer of defence hides a bug, the entry names the seeded bug that removes that layer too.
@@ -37,39 +29,21 @@ var searched = [][]string{
 	{"members: a voter that answers without the log is kept"},
 }
 
-// TestSearch_SeededBug_IsFound prints how long the search needed for each bug.
-func TestSearch_SeededBug_IsFound(t *testing.T) {
-	for _, names := range searched {
-		var bugs []*mutant
-		for _, name := range names {
-			i := slices.IndexFunc(table, func(m mutant) bool { return m.Name == name })
-			if i < 0 {
-				t.Fatalf("no seeded bug is called %q", name)
-			}
-			bugs = append(bugs, &table[i])
+// mutantsNamed returns the mutants with the given names.
+func mutantsNamed(t *testing.T, names []string) (bugs []*mutant) {
+	t.Helper()
+	for _, name := range names {
+		i := slices.IndexFunc(table, func(m mutant) bool { return m.Name == name })
+		if i < 0 {
+			t.Fatalf("no mutant is named %q", name)
 		}
-		if *searchWithin == 0 {
-			continue
-		}
-		t.Run(strings.ReplaceAll(names[0], " ", "-"), func(t *testing.T) { mustBeFound(t, bugs, *searchWithin) })
+		bugs = append(bugs, &table[i])
 	}
+	return bugs
 }
 
-// failure is a line in which a test says what is wrong.
-var failure = regexp.MustCompile(`(?m)^\s+\w+_test\.go:\d+: .*$|^panic: .*$`)
-
-// repeat is the line with the seed of a failed history.
-var repeat = regexp.MustCompile(`seed \d+; repeat it with.*`)
-
-// mustBeFound runs the search with the bugs until it fails. Each run has other histories.
-func mustBeFound(t *testing.T, bugs []*mutant, within time.Duration) {
-	begin := time.Now()
-	out, err := testWithBugs(t, "./raftnode", bugs, "-test.run=^TestSearch$",
-		"-test.timeout="+(within+time.Minute).String(), "-search="+within.String(),
-		fmt.Sprint("-search-seed=", rand.Uint32()))
-	if err == nil {
-		t.Fatalf("not found within %v", within)
+func TestSearched_NamesExistingMutants(t *testing.T) {
+	for _, names := range searched {
+		mutantsNamed(t, names)
 	}
-	t.Logf("found after %v: %.200s\n%s", time.Since(begin).Round(time.Second), strings.TrimSpace(failure.FindString(out)),
-		repeat.FindString(out))
 }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package recipes_test
 
 import (
@@ -52,7 +54,6 @@ func (x *terminal) do(command string, want ...string) {
 // TestNothingRunsOnWhenAnotherHasTheLock: the sidecar of every script hangs, so that nobody can
 // tell it anything.
 func TestNothingRunsOnWhenAnotherHasTheLock(t *testing.T) {
-	chaos.LeaveToCI(t)
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	scripts := []struct {
@@ -103,7 +104,6 @@ func later(n *chaos.Node, path string) <-chan chaos.Answer {
 // TestHoldScriptGoesOnThroughARestartOfItsSidecar: it comes back with the same lease, and the
 // command does not notice.
 func TestHoldScriptGoesOnThroughARestartOfItsSidecar(t *testing.T) {
-	chaos.LeaveToCI(t)
 	t.Parallel()
 	const ttl = 15 * time.Second
 	g := chaos.Start(t, 3)
@@ -173,7 +173,6 @@ func TestCommandOfAKilledHoldScriptEnds(t *testing.T) {
 // TestHoldScript_LinesHeldBack_StopsBeforeNextGrant has the network deliver the last lines of a
 // sidecar seconds after it has died.
 func TestHoldScript_LinesHeldBack_StopsBeforeNextGrant(t *testing.T) {
-	chaos.LeaveToCI(t)
 	t.Parallel()
 	const ttl = 10 * time.Second
 	g := chaos.Start(t, 3)

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package recipes_test
 
 import (
@@ -13,12 +15,10 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const languagesPage = "docs/languages.md"
-
 func TestLanguagesPage_Terminal_IsTrue(t *testing.T) {
-	chaos.LeaveToCI(t)
 	t.Parallel()
 	p := readPage(t, languagesPage)
 	if len(p.blocks) != 1 || !p.blocks[0].uses("./lock.sh ") {
@@ -30,7 +30,6 @@ func TestLanguagesPage_Terminal_IsTrue(t *testing.T) {
 // TestLockScript_SidecarHangs_StopsInTime: nobody can tell it anything. When the sidecar goes on, the
 // script waits for the lock again.
 func TestLockScript_SidecarHangs_StopsInTime(t *testing.T) {
-	chaos.LeaveToCI(t)
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	locks, election := open(t, g), open(t, g)
@@ -137,7 +136,7 @@ func TestShop_EachLanguage_DoesWhatItSays(t *testing.T) {
 	}
 	for program, source := range shops {
 		t.Run(program, func(t *testing.T) {
-			chaos.Need(t, program)
+			testenv.Require(t, program)
 			g := chaos.Start(t, 1)
 			x := open(t, g, "CLIENTS="+clients)
 			text := strings.ReplaceAll(readText(t, "examples/"+source), "../sdk", "$CLIENTS")
@@ -157,18 +156,5 @@ func TestShop_EachLanguage_DoesWhatItSays(t *testing.T) {
 			x.do(run+" mail &", "sending mail, token 1763846400000043")
 			x.do("kill -9 $!; "+run+" mail &", "…", "sending mail, token 1763846400000044")
 		})
-	}
-}
-
-// Bash 5.2 can fail to run a trap that comes while it reads a $(command): "unexpected EOF while
-// looking for matching `)'". The program would then neither stop nor release. Only $(mktemp) before
-// the traps and $(jobs) within one are left.
-func TestBashProgram_WithTraps_HasNoCommandSubstitution(t *testing.T) {
-	for line := range strings.Lines(readText(t, "examples/lock.sh")) {
-		code, _, _ := strings.Cut(line, "#")
-		code = strings.NewReplacer("$((", "", "$(mktemp -d)", "", "$(jobs -p)", "").Replace(code)
-		if strings.Contains(code, "$(") {
-			t.Errorf("a signal at the wrong moment breaks %s", line)
-		}
 	}
 }

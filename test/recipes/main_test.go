@@ -1,3 +1,5 @@
+//go:build e2e
+
 package recipes_test
 
 import (
@@ -5,10 +7,11 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestMain(m *testing.M) {
-	chaos.RestoreSignals()
-	chaos.AtOnce(3)
+	testenv.RestoreSignals()
+	testenv.SetParallel(3)
 	os.Exit(chaos.Main(m))
 }

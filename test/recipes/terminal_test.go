@@ -1,3 +1,5 @@
+//go:build e2e
+
 package recipes_test
 
 import (
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
@@ -60,7 +63,7 @@ type terminal struct {
 // open starts a terminal; more is further environment. It ends with the test.
 func open(t *testing.T, g *chaos.Group, more ...string) *terminal {
 	t.Helper()
-	chaos.Need(t, "bash", "curl", "jq", "python3", "openssl", "pgrep", "setpriv", "setsid", "timeout")
+	testenv.Require(t, "bash", "curl", "jq", "python3", "openssl", "pgrep", "setpriv", "setsid", "timeout")
 	x := &terminal{t: t, group: g, dir: t.TempDir(), home: t.TempDir(), bound: newBindings(),
 		lines: make(chan string, 4096)}
 	if err := os.CopyFS(x.dir, os.DirFS(examples)); err != nil {

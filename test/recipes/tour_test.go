@@ -1,3 +1,5 @@
+//go:build e2e
+
 package recipes_test
 
 import (
@@ -16,8 +18,6 @@ import (
 )
 
 const (
-	tourPage      = "docs/tour.md"
-	devBlock      = "```console dev"
 	devWithin     = 60 * time.Second // for `sidelock dev` to say all, and to end
 	devLeader     = "n3"             // on the page
 	devLastLine   = "Ctrl-C stops everything."

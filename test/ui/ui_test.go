@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // lostSidecar is what a browser says of requests to a process that was killed, and to one that has
@@ -368,7 +369,7 @@ func TestPageOfAnotherReleaseIsReadAnew(t *testing.T) {
 
 // TestEmptyPage_FirstCurl_TakesALock runs the command that the page shows before there is any lock.
 func TestEmptyPage_FirstCurl_TakesALock(t *testing.T) {
-	chaos.Need(t, "curl")
+	testenv.Require(t, "curl")
 	n := chaos.Start(t, 1).Nodes[0]
 	p := open(t, n)
 	p.shows("#first-curl", "curl -d ttl=60s http://"+n.API+"/v1/locks/my-lock")

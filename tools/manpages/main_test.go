@@ -11,6 +11,7 @@ import (
 
 	"github.com/sidelock/sidelock/cli"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"github.com/spf13/pflag"
 )
 
@@ -45,10 +46,10 @@ var completed = map[string]string{
 const bashCompletion = "/usr/share/bash-completion/bash_completion"
 
 func TestCompletion_Bash_OffersWords(t *testing.T) {
-	chaos.Need(t, "bash")
+	testenv.Require(t, "bash")
 	file := filepath.Join(written(t), "sidelock.bash")
 	if _, err := os.Stat(bashCompletion); err != nil {
-		chaos.Lacking(t, "bash-completion")
+		testenv.Unavailable(t, "bash-completion is not installed")
 	}
 	const script = `source "$1"; source "$2"; COMP_LINE=$3; COMP_POINT=${#3}; COMP_WORDS=($3); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
 		__start_sidelock 2>/dev/null; printf '%s\n' "${COMPREPLY[@]}"`
@@ -64,7 +65,7 @@ func TestCompletion_Bash_OffersWords(t *testing.T) {
 }
 
 func TestCompletion_Fish_OffersWords(t *testing.T) {
-	chaos.Need(t, "fish")
+	testenv.Require(t, "fish")
 	file := filepath.Join(written(t), "sidelock.fish")
 	for typed, want := range completed {
 		wantFirst(t, typed, want, "fish", "--no-config", "-c",
@@ -76,7 +77,7 @@ func TestCompletion_Fish_OffersWords(t *testing.T) {
 // sourced first, then loaded from $fpath. The first shell stores what it has found, so that the
 // others start fast.
 func TestCompletion_Zsh_OffersWords(t *testing.T) {
-	chaos.Need(t, "zsh")
+	testenv.Require(t, "zsh")
 	dir := written(t)
 	file := filepath.Join(dir, "sidelock.zsh")
 	if err := os.Symlink(file, filepath.Join(dir, "_sidelock")); err != nil {

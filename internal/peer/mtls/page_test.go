@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const securityPage = "../../../docs/security.md"
@@ -14,6 +16,7 @@ const securityPage = "../../../docs/security.md"
 // TestCommandsOfTheSecurityPageMakeWhatNodesAccept runs every script of the page, in order, and
 // lets nodes meet by what they made.
 func TestCommandsOfTheSecurityPageMakeWhatNodesAccept(t *testing.T) {
+	testenv.Require(t, "bash", "openssl")
 	page, err := os.ReadFile(securityPage)
 	must(t, err)
 	dir := t.TempDir()

@@ -91,6 +91,7 @@ func callAs(t *testing.T, b *node, change func(*tls.Config)) error {
 }
 
 func TestOtherProgramsWithTLSAreRefused(t *testing.T) {
+	t.Parallel()
 	for name, m := range map[string]struct {
 		change func(*tls.Config)
 		alert  string

@@ -14,9 +14,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-var crashes = flag.Int("crashes", 3_000, "how many crashes of the log to simulate")
+var crashes = flag.Int("crashes", testenv.Cases(1_000, 3_000), "how many crashes of the log to simulate")
 
 const (
 	owner = 7
@@ -240,6 +241,7 @@ func TestOpen_BitFlipped_IsRefusedOrHarmless(t *testing.T) {
 }
 
 func TestOpen_FileCutOff_IsRefused(t *testing.T) {
+	t.Parallel()
 	d, want := filled(t)
 	for name, f := range d.files {
 		whole := f.content

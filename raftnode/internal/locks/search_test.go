@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 var (
-	searchCount = flag.Uint64("search", 200, "how many random histories to run")
+	searchCount = flag.Uint64("search", uint64(testenv.Cases(50, 200)), "how many random histories to run")
 	searchSeed  = flag.Uint64("search-seed", 1, "the seed of the first history")
 )
 

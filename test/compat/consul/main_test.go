@@ -5,9 +5,10 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestMain(m *testing.M) {
-	chaos.AtOnce(8) // they wait for sessions to expire
+	testenv.SetParallel(8) // they wait for sessions to expire
 	os.Exit(chaos.Main(m))
 }

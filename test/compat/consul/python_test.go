@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // python is the interpreter for which Debian's package python3-consul is installed.
@@ -57,9 +58,9 @@ except consul.NotFound:
 
 func TestPython_LeaderElection_Works(t *testing.T) {
 	t.Parallel()
-	chaos.Need(t, python)
+	testenv.Require(t, python)
 	if err := exec.Command(python, "-I", "-c", "import consul").Run(); err != nil {
-		chaos.Lacking(t, "python3-consul")
+		testenv.Unavailable(t, "python3-consul is not installed")
 	}
 	host, port, err := net.SplitHostPort(chaos.Start(t, 1).Nodes[0].API)
 	if err != nil {

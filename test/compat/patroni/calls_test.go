@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // program makes the calls of two machines through Patroni's own module for Consul.
@@ -40,7 +41,7 @@ func TestPatroni_CallsOfTwoMachines_AreAnswered(t *testing.T) {
 	t.Parallel()
 	const python = "/usr/bin/python3" // for which Debian installs Patroni
 	if exec.Command(python, "-c", "import patroni.dcs.consul").Run() != nil {
-		chaos.Lacking(t, "patroni")
+		testenv.Unavailable(t, "patroni is not installed")
 	}
 	api := chaos.Start(t, 1).Nodes[0].API
 	if out, err := exec.CommandContext(t.Context(), python, "-c", program, api).CombinedOutput(); err != nil {

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 var (
-	count    = flag.Int("faults", 0, "how many faults to inject; 2 are a switchover and a killed primary")
+	count    = flag.Int("faults", 2, "how many faults to inject; 2 are a switchover and a killed primary")
 	withEtcd = flag.Bool("etcd", false, "inject the same faults into as many clusters with etcd, at the same time")
 	clusters = flag.Int("clusters", 1, "how many clusters share the faults, at the same time")
 )
@@ -54,16 +54,9 @@ var ofStore = []fault{
 		everywhere: true},
 }
 
-func TestPrimary_Faults_NoRowIsLost(t *testing.T) { inject(t, ofPrimary) }
-
-func TestStore_Faults_NoRowIsLost(t *testing.T) { inject(t, ofStore) }
-
 // inject injects -faults faults of a list, one after the other.
 func inject(t *testing.T, faults []fault) {
-	if *count == 0 {
-		t.Skip("takes minutes: give a number of -faults")
-	}
-	chaos.Need(t, "patroni")
+	testenv.Require(t, "patroni")
 	stores := []store{sidelock}
 	if *withEtcd {
 		stores = append(stores, etcd(t))

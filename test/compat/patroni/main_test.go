@@ -5,9 +5,10 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestMain(m *testing.M) {
-	chaos.AtOnce(16) // clusters, which mostly wait
+	testenv.SetParallel(16) // clusters, which mostly wait
 	os.Exit(chaos.Main(m))
 }

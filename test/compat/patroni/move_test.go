@@ -1,3 +1,5 @@
+//go:build long
+
 package patroni
 
 import (
@@ -9,14 +11,12 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestPatroni_MovesFromEtcd_ClientsKeepWriting follows the steps of docs/postgresql.md.
 func TestPatroni_MovesFromEtcd_ClientsKeepWriting(t *testing.T) {
-	if !*withEtcd {
-		t.Skip("takes minutes: give -etcd")
-	}
-	chaos.Need(t, "patroni", "patronictl")
+	testenv.Require(t, "patroni", "patronictl")
 	t.Parallel()
 	c := startCluster(t, etcd(t))
 	primary, _ := c.awaitHealthy()

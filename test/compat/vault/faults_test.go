@@ -13,7 +13,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-var count = flag.Int("faults", 0, "how many faults to inject; 6 are one of each kind")
+var count = flag.Int("faults", 6, "how many faults to inject; 6 are one of each kind")
 
 const (
 	activeWithin = 2 * time.Minute
@@ -42,9 +42,6 @@ var faults = []fault{
 }
 
 func TestActive_Faults_AnotherTakesOver(t *testing.T) {
-	if *count == 0 {
-		t.Skip("takes minutes: give a number of -faults")
-	}
 	g := chaos.Start(t, 3)
 	storage := t.TempDir()
 	var servers []*server

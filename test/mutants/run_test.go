@@ -1,0 +1,118 @@
+//go:build long
+
+package mutants
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestMutants(t *testing.T) {
+	for _, m := range table {
+		t.Run(strings.ReplaceAll(m.Name, " ", "-"), m.mustBeCaught)
+	}
+}
+
+func (m *mutant) mustBeCaught(t *testing.T) {
+	out, err := testWithBugs(t, m.Pkg, []*mutant{m}, "-test.run="+m.Run, "-test.failfast", "-test.timeout=2m")
+	switch {
+	case strings.Contains(out, "no tests to run"):
+		t.Fatalf("no test matches %s in %s", m.Run, m.Pkg)
+	case err == nil:
+		t.Fatalf("not caught by %s in %s", m.Run, m.Pkg)
+	}
+	for line := range strings.Lines(out) {
+		if strings.HasPrefix(line, "--- FAIL") {
+			t.Logf("caught by %s", strings.TrimSpace(line))
+		}
+	}
+}
+
+// overlay returns an environment in which the go command builds the module with seeded bugs. The
+// programs that tests build have the bugs too.
+func overlay(t *testing.T, bugs ...*mutant) []string {
+	t.Helper()
+	dir, sources, replace := t.TempDir(), map[string]string{}, map[string]string{}
+	for _, m := range bugs {
+		if sources[m.File] == "" {
+			sources[m.File] = m.source(t)
+		}
+		sources[m.File] = m.plant(t, sources[m.File])
+	}
+	for file, source := range sources {
+		mutated := filepath.Join(dir, strings.ReplaceAll(file, "/", "-"))
+		if err := os.WriteFile(mutated, []byte(source), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		original, err := filepath.Abs(filepath.Join(root, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		replace[original] = mutated
+	}
+	words, err := json.Marshal(map[string]map[string]string{"Replace": replace})
+	if err != nil {
+		t.Fatal(err)
+	}
+	list := filepath.Join(dir, "overlay.json")
+	if err := os.WriteFile(list, words, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+list)
+}
+
+// testWithBugs builds the tests of pkg with seeded bugs, and runs them with these flags. It returns
+// their output, and an error if a test failed.
+func testWithBugs(t *testing.T, pkg string, bugs []*mutant, flags ...string) (string, error) {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "bugs.test")
+	env := overlay(t, bugs...)
+	build := exec.Command("go", "test", "-vet=off", "-tags=e2e", "-c", "-o", program, pkg)
+	build.Dir, build.Env = root, env
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("the seeded bug does not compile:\n%s", out)
+	}
+	run := exec.Command(program, flags...)
+	run.Dir, run.Env = filepath.Join(root, pkg), env
+	out, err := run.CombinedOutput()
+	return string(out), err
+}
+
+var searchWithin = flag.Duration("search", 15*time.Minute, "how long the random search may take to find each mutant")
+
+// TestSearch_SeededBug_IsFound logs how long the random search of package raftnode needs to find
+// each mutant in searched.
+func TestSearch_SeededBug_IsFound(t *testing.T) {
+	for _, names := range searched {
+		bugs := mutantsNamed(t, names)
+		t.Run(strings.ReplaceAll(names[0], " ", "-"), func(t *testing.T) { mustBeFound(t, bugs, *searchWithin) })
+	}
+}
+
+// failure is a line in which a test says what is wrong.
+var failure = regexp.MustCompile(`(?m)^\s+\w+_test\.go:\d+: .*$|^panic: .*$`)
+
+// repeat is the line with the seed of a failed history.
+var repeat = regexp.MustCompile(`seed \d+; repeat it with.*`)
+
+// mustBeFound runs the search with the bugs until it fails. Each run has other histories.
+func mustBeFound(t *testing.T, bugs []*mutant, within time.Duration) {
+	begin := time.Now()
+	out, err := testWithBugs(t, "./raftnode", bugs, "-test.run=^TestSearch$",
+		"-test.timeout="+(within+time.Minute).String(), "-search="+within.String(),
+		fmt.Sprint("-search-seed=", rand.Uint32()))
+	if err == nil {
+		t.Fatalf("not found within %v", within)
+	}
+	t.Logf("found after %v: %.200s\n%s", time.Since(begin).Round(time.Second), strings.TrimSpace(failure.FindString(out)),
+		repeat.FindString(out))
+}

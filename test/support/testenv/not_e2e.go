@@ -1,0 +1,5 @@
+//go:build !e2e
+
+package testenv
+
+const e2e = false
