@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -61,9 +60,10 @@ type API struct {
 	answers  room     // for large answers and frames that clients are receiving
 	bodies   room     // for large requests
 	writes   room     // for large values of locks, until they are stored
-	// states is held while a stream encodes a part of a whole state. Hundreds of streams that
-	// encode at the same time would delay all other requests for seconds.
-	states sync.Mutex
+	garbage  garbageLimiter
+	// stateEncoder is a semaphore that lets one event stream at a time encode a frame of its initial
+	// state. Hundreds of streams that encode concurrently would delay all other requests for seconds.
+	stateEncoder chan struct{}
 }
 
 // New returns an API. It reads the name of the node once, because the name can only change with a
@@ -77,6 +77,8 @@ func New(c Config) *API {
 		guard:    newGuard(c.AllowHosts),
 		routes:   served(!c.WithoutConsul),
 		nodeName: []string{c.Node.Status().Name},
+
+		stateEncoder: make(chan struct{}, 1),
 	}
 	if c.Audit != nil {
 		a.node = auditedNode{c.Node, c.Audit}

@@ -136,15 +136,26 @@ func (q *call) count() *problem {
 	return nil
 }
 
-// reserve takes room for a list before it is built. On a busy machine, lists could be built faster than
-// the answers that they cut off leave memory, so it also waits for these.
+// reserve reserves memory for a list before it is built. It returns a problem if none becomes
+// available within roomWithin.
 func (q *call) reserve() *problem {
 	ctx := q.r.Context()
-	if q.room = q.api.lists.reserve(ctx, expectedAnswer, nil); q.room == nil || !q.api.answers.drain(ctx) {
+	if q.room = q.api.lists.reserve(ctx, expectedAnswer, nil); q.room == nil || !q.api.awaitMemory(ctx) {
 		return &problem{code: raftnode.Overloaded,
 			detail: "nothing happened; this sidecar builds as many lists as its memory allows; try again a little later"}
 	}
 	return nil
+}
+
+// awaitMemory waits until earlier bulk responses have left memory, so that another one may be built.
+// On a busy machine, both the responses of disconnected clients and garbage can linger. It returns
+// false if ctx ends or roomWithin passes first.
+func (a *API) awaitMemory(ctx context.Context) bool {
+	if !a.answers.drain(ctx) {
+		return false
+	}
+	a.garbage.wait()
+	return true
 }
 
 // readParams reads and checks the parameters, and starts to watch the client of a waiting request.

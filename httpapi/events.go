@@ -1,13 +1,11 @@
 package httpapi
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"iter"
 	"net/http"
 	"os"
-	"strconv"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
@@ -58,9 +56,6 @@ func streamEvents(q *call) *problem {
 	s.lastFrame = time.Now()
 	for s.next(ctx, sub, f) == nil {
 		s.lastFrame = time.Now()
-		if s.send() != nil {
-			return nil
-		}
 		if s.stale > relayStale && (q.relayed || len(q.api.node.EventMembers()) > 0) {
 			// This member is cut off. When the client resumes, another member sends the events.
 			return nil
@@ -100,8 +95,8 @@ func resumeAt(q *call) (*raftnode.EventID, *problem) {
 	return &q.v.since, nil
 }
 
-// next encodes the frames of the next delivery, or an alive frame after a pause. An error ends the
-// stream: the client has disconnected or is too slow, or this sidecar is shutting down.
+// next waits for the next delivery and sends it, or sends an alive frame after a pause. An error ends
+// the stream: the client has disconnected or is too slow, or this sidecar is shutting down.
 func (s *stream) next(ctx context.Context, sub Subscription, f raftnode.Filter) error {
 	wait, cancel := context.WithDeadline(ctx, s.lastFrame.Add(EventsAliveEvery))
 	defer cancel()
@@ -110,7 +105,7 @@ func (s *stream) next(ctx context.Context, sub Subscription, f raftnode.Filter) 
 	case err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)):
 		return err
 	case d.State != nil:
-		return s.state(d, f)
+		return s.state(ctx, d, f)
 	}
 	for i := range d.Events {
 		s.event(&d.Events[i])
@@ -120,45 +115,88 @@ func (s *stream) next(ctx context.Context, sub Subscription, f raftnode.Filter) 
 		s.stale = sub.Age()
 		s.frame("alive", id, &api.AliveEvent{Event: "alive", ID: id, Staleness: millis(s.stale)})
 	}
-	return nil
+	return s.send()
 }
 
-// state encodes the frames of a whole state. It sends all frames except the last. Only the last has
-// an ID, so that a client that reconnects before it starts again.
-func (s *stream) state(d raftnode.Delivery, f raftnode.Filter) error {
-	s.q.api.states.Lock()
-	defer s.q.api.states.Unlock()
-	end, size := time.Now().Add(StateWrite), 0
-	part := api.StateEvent{
-		Event: "state", Index: d.State.Index(), Locks: []api.Lock{}, Elections: []api.Election{}, More: true,
+// state sends a whole state as a sequence of frames. Only the last frame has an ID, so a client that
+// reconnects before it starts over. The client has StateWrite to receive all frames; time spent
+// waiting for other streams does not count.
+func (s *stream) state(ctx context.Context, d raftnode.Delivery, f raftnode.Filter) error {
+	next, stop := iter.Pull(s.q.stateFrames(d, f))
+	defer stop()
+	for remaining := StateWrite; remaining > 0; {
+		frame, inFlight, more, err := s.encodeStateFrame(ctx, next)
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		err = s.q.flush(frame, StreamWrite)
+		inFlight.leave()
+		if err != nil || !more {
+			return err
+		}
+		remaining -= time.Since(began)
 	}
-	for space, info := range s.q.namesInUse(d.State, f) {
-		if size >= maxStateFrame {
-			s.frame("state", part.ID, &part)
-			part.Locks, part.Elections, size = []api.Lock{}, []api.Election{}, 0 // not kept while the client reads
-			s.q.api.states.Unlock()
-			err, sent := s.send(), time.Now()
-			s.q.api.states.Lock()
-			switch {
-			case err != nil:
-				return err
-			case sent.After(end):
-				return os.ErrDeadlineExceeded
-			case s.q.r.Context().Err() != nil:
-				return s.q.r.Context().Err()
+	return os.ErrDeadlineExceeded
+}
+
+// errNoMemory ends an event stream whose state cannot be sent within the memory budget.
+var errNoMemory = errors.New("no memory available for the state of an event stream")
+
+// encodeStateFrame waits for this stream's turn and for memory, and encodes the next frame of a
+// state. The frame is counted against MaxInFlight before another stream gets its turn. The caller
+// must call inFlight.leave after sending it.
+func (s *stream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (
+	frame []byte, inFlight *transfer, more bool, err error) {
+	a := s.q.api
+	select {
+	case a.stateEncoder <- struct{}{}:
+		defer func() { <-a.stateEncoder }()
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil {
+		return nil, nil, false, ctx.Err()
+	}
+	if !a.awaitMemory(ctx) {
+		if ctx.Err() == nil {
+			a.log.Warn("closing event stream because unsent responses exceed the memory budget",
+				"limit_bytes", MaxInFlight)
+		}
+		return nil, nil, false, errNoMemory
+	}
+	event, _ := next() // there is always a frame until one has More unset
+	s.frame("state", event.ID, event)
+	more, *event = event.More, api.StateEvent{} // do not retain the names while the client reads
+	frame = s.q.out.take()
+	return frame, s.q.countInFlight(frame), more, nil
+}
+
+// stateFrames splits a state into events of about maxStateFrame bytes. It yields at least one event.
+func (q *call) stateFrames(d raftnode.Delivery, f raftnode.Filter) iter.Seq[*api.StateEvent] {
+	newEvent := func() *api.StateEvent {
+		return &api.StateEvent{
+			Event: "state", Index: d.State.Index(), Locks: []api.Lock{}, Elections: []api.Election{}, More: true,
+		}
+	}
+	return func(yield func(*api.StateEvent) bool) {
+		event, size := newEvent(), 0
+		for space, info := range q.namesInUse(d.State, f) {
+			if size >= maxStateFrame {
+				if !yield(event) {
+					return
+				}
+				event, size = newEvent(), 0
 			}
-			end = end.Add(time.Since(sent)) // the wait for other streams is not the client's delay
+			size += info.Size()
+			if space == lease.Locks {
+				event.Locks = append(event.Locks, lockState(info))
+			} else {
+				event.Elections = append(event.Elections, electionState(info))
+			}
 		}
-		size += info.Size()
-		if space == lease.Locks {
-			part.Locks = append(part.Locks, lockState(info))
-		} else {
-			part.Elections = append(part.Elections, electionState(info))
-		}
+		event.More, event.ID = false, d.ID.String()
+		yield(event)
 	}
-	part.More, part.ID = false, d.ID.String()
-	s.frame("state", part.ID, &part)
-	return nil
 }
 
 // namesInUse iterates over the locks and elections of a state that match a filter and that the
@@ -207,73 +245,4 @@ func (s *stream) event(h *raftnode.Event) {
 		line.Reason = ev.Reason.String()
 	}
 	s.frame(line.Event, line.ID, line)
-}
-
-// An agent has no replica, so it relays the event stream of a member. The connection uses the peer
-// port. The member sends the stream in the format for the client, and the agent does not change it.
-// If the member stops, the stream ends and the client resumes it.
-
-// scopeHeader limits a relayed stream to the names that the client's API key covers. There is one
-// header for each prefix of the key, and none if the key covers every name. So do not rename it, and do
-// not limit a stream by another header: a member of an earlier release would send every name.
-const scopeHeader = "Sidelock-Scope"
-
-// relayEvents sends the event stream of a member to the client. It tries members for at most
-// RequestTimeout.
-func relayEvents(q *call, ctx context.Context) *problem {
-	p := &problem{code: raftnode.NotReady,
-		detail: "this sidecar is an agent, and no member of the group could be reached that sends it events; ask another sidecar, or again shortly"}
-	end := time.Now().Add(RequestTimeout)
-	for _, member := range q.api.node.EventMembers() {
-		limit := min(relayAnswer, time.Until(end))
-		if limit <= 0 {
-			break
-		}
-		status, err := relay(q, ctx, member, time.Now().Add(limit))
-		switch {
-		case err != nil:
-			q.api.log.Debug("a member sends no events", "member", member, "err", err)
-		case status == http.StatusOK:
-			return nil
-		case status == http.StatusTooManyRequests:
-			p = &problem{code: raftnode.Overloaded,
-				detail: "the members of the group have no room for another event stream of an agent; ask one of them, or again shortly"}
-		}
-	}
-	return p
-}
-
-// relay forwards the client's request to a member, which must begin to answer before a time. If the answer is a
-// stream, relay copies it to the client until one of them ends it, ctx ends, or the member is silent for too long.
-func relay(q *call, ctx context.Context, member string, before time.Time) (status int, err error) {
-	dialing, cancel := context.WithDeadline(ctx, before)
-	defer cancel()
-	conn, err := q.api.node.DialEvents(dialing, member)
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(before) // if it fails, so does what follows
-	r := &http.Request{Method: q.r.Method, URL: q.r.URL, Host: "member", Header: http.Header{
-		"Accept": q.r.Header["Accept"], lastEventHeader: q.r.Header[lastEventHeader], scopeHeader: q.key.Scope()}}
-	if err := r.Write(conn); err != nil {
-		return 0, err
-	}
-	resp, err := http.ReadResponse(bufio.NewReader(conn), r)
-	if err != nil {
-		return 0, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return resp.StatusCode, nil
-	}
-	index, _ := strconv.ParseUint(resp.Header.Get(indexHeader), 10, 64)
-	q.stream(index)
-	for buf := make([]byte, relayBuffer); ; {
-		_ = conn.SetDeadline(time.Now().Add(relaySilence))
-		n, err := resp.Body.Read(buf)
-		if n > 0 && q.write(buf[:n], StreamWrite) != nil || err != nil {
-			return resp.StatusCode, nil
-		}
-	}
 }

@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"io"
@@ -10,6 +11,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -393,5 +396,79 @@ func TestState_ClientsReadSlowly_TakeLittleMemory(t *testing.T) {
 	}
 	if took := (heapInUse() - before) / streams; took > most {
 		t.Errorf("a stream takes %d bytes", took)
+	}
+}
+
+// Event streams used to encode further frames while those of disconnected clients were still in memory.
+func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams = 360
+		state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+		h := httpapi.New(httpapi.Config{Node: subscribed(raftnode.Delivery{State: state})}).Handler()
+		var unsent atomic.Int64
+		var done sync.WaitGroup
+		inMemory := make(chan int64, streams)
+		var clients []*stuckWriter
+		for range streams {
+			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &unsent, begun: inMemory,
+				cut: make(chan struct{}), lingers: 100 * time.Millisecond}
+			clients = append(clients, w)
+			done.Go(func() { h.ServeHTTP(w, w.get("/v1/events")) })
+		}
+		var peak int64
+		for range streams {
+			peak = max(peak, <-inMemory)
+		}
+		if limit := int64(2*httpapi.MaxInFlight + 1<<20); peak > limit {
+			t.Errorf("unsent frames took %d MiB, want at most %d MiB", peak>>20, limit>>20)
+		}
+		synctest.Wait()
+		for _, w := range clients {
+			select {
+			case <-w.cut:
+			default:
+				close(w.cut)
+			}
+		}
+		done.Wait()
+	})
+}
+
+// heapSampler is a client that discards its response, and records the largest heap that it has seen.
+type heapSampler struct {
+	*httptest.ResponseRecorder
+	peak *uint64
+	done func() // called for the frame that completes a state
+}
+
+func (w heapSampler) Write(b []byte) (int, error) {
+	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(sample)
+	*w.peak = max(*w.peak, sample[0].Value.Uint64())
+	if !bytes.Contains(b, []byte(`"more":true`)) {
+		w.done()
+	}
+	return len(b), nil
+}
+
+// The collector can fall behind on a busy machine. Here it never starts on its own.
+func TestBulkResponses_CollectorFallsBehind_HeapStaysBounded(t *testing.T) {
+	state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+	node := subscribed(raftnode.Delivery{State: state})
+	node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+		return state.Answer(q), raftnode.ReadInfo{Index: 1}, nil
+	}
+	h := httpapi.New(httpapi.Config{Node: node}).Handler()
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	for _, target := range []string{"/v1/locks?page_size=1000", "/v1/events"} {
+		before, peak := uint64(heapInUse()), uint64(0)
+		for range 50 {
+			ctx, cancel := context.WithCancel(t.Context())
+			h.ServeHTTP(heapSampler{httptest.NewRecorder(), &peak, cancel}, formRequest("GET", target, "").WithContext(ctx))
+			cancel()
+		}
+		if limit := before + 64<<20; peak > limit || peak < before+1<<20 {
+			t.Errorf("%s: the heap grew from %d MiB to %d MiB, want at most %d MiB", target, before>>20, peak>>20, limit>>20)
+		}
 	}
 }

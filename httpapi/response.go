@@ -85,7 +85,10 @@ func (q *call) answer(status int) *problem {
 
 func (q *call) send(status int, contentType []string) {
 	q.working(false)
-	q.room.leave() // from here on, a slow client delays the answer, and can be cut off
+	// Count the response before giving up the reservation under which it was built. Otherwise any
+	// number of responses could be in memory between the two steps.
+	defer q.countInFlight(q.out.b).leave()
+	q.room.leave()
 	w := q.gin.Writer
 	h := w.Header()
 	h["Content-Type"] = contentType
@@ -97,19 +100,31 @@ func (q *call) send(status int, contentType []string) {
 	if len(q.out.b) > LargeAnswerBytes {
 		h["Content-Length"] = []string{strconv.Itoa(len(q.out.b))}
 		w.WriteHeader(status)
-		_ = q.write(q.out.b, LargeAnswerWrite)
+		_ = q.flush(q.out.b, LargeAnswerWrite)
 		return
 	}
 	w.WriteHeader(status)
 	_, _ = w.Write(q.out.b) // fails only if the client has disconnected
 }
 
-// write sends b, and logs a failure. It fails if the client does not receive b in time.
-func (q *call) write(b []byte, within time.Duration) error {
-	if len(b) > LargeAnswerBytes {
-		ctx := q.r.Context()
-		defer q.api.answers.take(len(b), func() { disconnect(ctx) }).leave()
+// countInFlight counts a large response or frame against MaxInFlight, which may disconnect the slowest
+// clients. It returns nil for a small one. The caller must call leave on the result after the write.
+func (q *call) countInFlight(b []byte) *transfer {
+	if len(b) <= LargeAnswerBytes {
+		return nil
 	}
+	ctx := q.r.Context()
+	return q.api.answers.take(len(b), func() { disconnect(ctx) })
+}
+
+// write is like flush, and counts b against MaxInFlight while it is being sent.
+func (q *call) write(b []byte, within time.Duration) error {
+	defer q.countInFlight(b).leave()
+	return q.flush(b, within)
+}
+
+// flush sends b, and logs a failure. It fails if the client does not receive b in time.
+func (q *call) flush(b []byte, within time.Duration) error {
 	control := q.control()
 	// Writers in tests may not support deadlines, but have no slow clients either.
 	if control.SetWriteDeadline(time.Now().Add(within)) == nil {

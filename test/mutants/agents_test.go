@@ -2,10 +2,10 @@ package mutants
 
 // In what sidecars without a replica do.
 var agentBugs = []mutant{
-	{"agents: events: a client resumes from now on", "httpapi/events.go", `lastEventHeader: q.r.Header[lastEventHeader], `, "", "./httpapi", "TestEvents_Agent_"},
-	{"agents: events: a silent member is followed on", "httpapi/events.go", "conn.SetDeadline(time.Now().Add(relaySilence))", "conn.SetDeadline(time.Time{})", "./httpapi", "TestEvents_SilentMember"},
-	{"agents: events: a key reaches every name", "httpapi/events.go", ", scopeHeader: q.key.Scope()}", "}", "./httpapi", "TestEventsTellOnly"},
-	{"agents: events: one member is asked", "httpapi/events.go", "range q.api.node.EventMembers()", "range q.api.node.EventMembers()[:1]", "./httpapi", "TestEvents_Agent_"},
+	{"agents: events: a client resumes from now on", "httpapi/relay.go", `lastEventHeader: q.r.Header[lastEventHeader], `, "", "./httpapi", "TestEvents_Agent_"},
+	{"agents: events: a silent member is followed on", "httpapi/relay.go", "conn.SetDeadline(time.Now().Add(relaySilence))", "conn.SetDeadline(time.Time{})", "./httpapi", "TestEvents_SilentMember"},
+	{"agents: events: a key reaches every name", "httpapi/relay.go", ", scopeHeader: q.key.Scope()}", "}", "./httpapi", "TestEventsTellOnly"},
+	{"agents: events: one member is asked", "httpapi/relay.go", "range q.api.node.EventMembers()", "range q.api.node.EventMembers()[:1]", "./httpapi", "TestEvents_Agent_"},
 	{"events: the state of a stopped replica is sent", "raftnode/internal/events/subscription.go", "				return Delivery{}, ErrEnded\n			default:\n", "				return d, nil\n			default:\n", "./raftnode/internal/events", "Subscription"},
 	{"agents: health: another sidecar's resignation goes unnoticed", "raftnode/internal/locks/submit.go", "s.cfg.Boot, s.watchLeadership)", "s.cfg.Boot, func(candidate, lease.Token) {})", "./raftnode", "TestElectionsThroughAgents"},
 	{"agents: health: a forced release goes unnoticed", "raftnode/internal/locks/leads.go", "a.Code != lease.StaleToken", "true", "./raftnode", "TestElectionsThroughAgents"},
