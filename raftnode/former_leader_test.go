@@ -53,7 +53,7 @@ func newRawRaft(t *testing.T, from, to *host) rawRaft {
 // heartbeat sends the heartbeat of a Raft leader.
 func (r rawRaft) heartbeat(term uint64, now lease.Time) {
 	r.t.Helper()
-	//lint:ignore SA1019 it carries cluster time
+	//nolint:staticcheck // SA1019: it carries cluster time
 	req := &raft.AppendEntriesRequest{Term: term, Leader: binary.AppendVarint(nil, int64(now)), RPCHeader: r.header}
 	if err := r.AppendEntries(r.target, raft.ServerAddress(r.target), req, new(raft.AppendEntriesResponse)); err != nil {
 		r.t.Fatal(err)

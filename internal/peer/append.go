@@ -96,7 +96,7 @@ func after(part, req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 func (s *sender) appendOnce(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	if s.cfg.ClusterTime != nil {
-		//lint:ignore SA1019 raft itself does not use this field any more, because the header names the leader
+		//nolint:staticcheck // SA1019: raft itself does not use this field any more, because the header names the leader
 		req.Leader = binary.AppendVarint(nil, s.cfg.ClusterTime(req.Term))
 	}
 	number, at := s.sent.Add(1), s.cfg.Boot()

@@ -97,7 +97,7 @@ func (in *inbox) hear(command any) {
 	}
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
-		now, _ := binary.Varint(req.Leader) //lint:ignore SA1019 appendOnce sets it
+		now, _ := binary.Varint(req.Leader) //nolint:staticcheck // SA1019: appendOnce sets it
 		in.cfg.OnClusterTime(req.Term, now)
 	case *raft.InstallSnapshotRequest:
 		in.cfg.OnClusterTime(req.Term, 0)

@@ -1,7 +1,7 @@
 // Package lint holds the project's own rules about its source, as an ordinary
 // Go test over the tree: which package may import which, what the replicated
-// state machine must not touch, calls that are dangerous anywhere, and how large
-// files and functions may grow.
+// state machine must not do, and what the pages may name. Forbidden calls and the
+// sizes of files and functions are in .golangci.yaml.
 //
 // Begin with [rules]; every rule is one function from a [tree] to findings. The
 // import table is in imports.go and is the one place that says it. Each rule has

@@ -1,7 +1,9 @@
 package lint
 
 import (
+	"bytes"
 	"fmt"
+	"go/build/constraint"
 	"path"
 	"regexp"
 	"slices"
@@ -24,7 +26,7 @@ func checkDocumentedTests(t *tree, found report) {
 		}
 		for n, line := range strings.Split(string(text), "\n") {
 			for _, name := range testName.FindAllString(line, -1) {
-				if !t.hasTest(".", []string{"./..."}, "Test", "^"+name) {
+				if !t.hasTest(".", []string{"./..."}, allTags, "Test", "^"+name) {
 					found(fmt.Sprintf("%s:%d", p, n+1), "there is no test %s", name)
 				}
 			}
@@ -49,6 +51,13 @@ func (t *tree) emptyPatterns(dir, command string) (faults []string) {
 	if len(packages) == 0 {
 		packages = []string{"."}
 	}
+	var tags []string
+	if m := tagsFlag.FindStringSubmatch(strings.Join(args, " ")); m != nil {
+		tags = strings.Split(m[1], ",")
+	}
+	if len(args) > 0 && !t.hasTest(path.Join(dir, "."), packages, tags, "Test|Example|Fuzz|Benchmark", "") {
+		return []string{fmt.Sprintf("%s has no tests with the build tags %v", strings.Join(packages, " "), tags)}
+	}
 	kinds := map[string]string{"-run": "Test|Example|Fuzz", "-fuzz": "Fuzz", "-bench": "Benchmark"}
 	for i, a := range args {
 		flag, pattern, joined := strings.Cut(a, "=")
@@ -60,9 +69,9 @@ func (t *tree) emptyPatterns(dir, command string) (faults []string) {
 			continue
 		}
 		for _, one := range alternatives(pattern) {
-			if !t.hasTest(path.Join(dir, "."), packages, kind, one) {
-				faults = append(faults, fmt.Sprintf("%s %s matches nothing in %s: go test would run nothing and report success",
-					flag, one, strings.Join(packages, " ")))
+			if !t.hasTest(path.Join(dir, "."), packages, tags, kind, one) {
+				faults = append(faults, fmt.Sprintf("%s %s matches nothing in %s with the build tags %v: "+
+					"go test would run nothing and report success", flag, one, strings.Join(packages, " "), tags))
 			}
 		}
 	}
@@ -90,16 +99,16 @@ func alternatives(pattern string) []string {
 	return strings.Split(top, "|")
 }
 
-// hasTest reports whether a test of one of the packages matches pattern. The name of the test
-// begins with kind, an expression such as "Test|Example".
-func (t *tree) hasTest(dir string, packages []string, kind, pattern string) bool {
+// hasTest reports whether one of the packages, built with the given tags, has a test that matches
+// pattern. The name of the test begins with kind, an expression such as "Test|Example".
+func (t *tree) hasTest(dir string, packages, tags []string, kind, pattern string) bool {
 	re, err := regexp.Compile(pattern)
 	if err != nil {
 		return false
 	}
 	ofKind := regexp.MustCompile("^(?:" + kind + ")")
-	for p, names := range t.tests {
-		if inPackages(path.Dir(p), dir, packages) && slices.ContainsFunc(names, func(name string) bool {
+	for p, f := range t.tests {
+		if inPackages(path.Dir(p), dir, packages) && f.builtWith(tags) && slices.ContainsFunc(f.names, func(name string) bool {
 			return ofKind.MatchString(name) && re.MatchString(name)
 		}) {
 			return true
@@ -111,12 +120,32 @@ func (t *tree) hasTest(dir string, packages []string, kind, pattern string) bool
 // declaredTest matches the declaration of a test, example, fuzz test or benchmark.
 var declaredTest = regexp.MustCompile(`(?m)^func ((?:Test|Example|Fuzz|Benchmark)\w*)\(`)
 
-// testNames returns the names of the tests that a file declares.
-func testNames(src []byte) (names []string) {
+// allTags are the build tags that enable tests.
+var allTags = []string{"e2e", "long", "knownfault", "nextrelease"}
+
+// tagsFlag finds the build tags of a go test command.
+var tagsFlag = regexp.MustCompile(`-tags[= ](\S+)`)
+
+// testFile describes a _test.go file.
+type testFile struct {
+	names      []string        // the tests that it declares
+	constraint constraint.Expr // its //go:build line; nil if it has none
+}
+
+func parseTestFile(src []byte) (f testFile) {
 	for _, m := range declaredTest.FindAllSubmatch(src, -1) {
-		names = append(names, string(m[1]))
+		f.names = append(f.names, string(m[1]))
 	}
-	return names
+	first, _, _ := bytes.Cut(src, []byte("\n"))
+	f.constraint, _ = constraint.Parse(string(first)) // nil for any other line
+	return f
+}
+
+// builtWith reports whether the file is compiled on Linux with the given build tags.
+func (f testFile) builtWith(tags []string) bool {
+	return f.constraint == nil || f.constraint.Eval(func(tag string) bool {
+		return tag == "linux" || tag == "unix" || slices.Contains(tags, tag)
+	})
 }
 
 func inPackages(have, dir string, packages []string) bool {

@@ -1,7 +1,5 @@
 package lint
 
-import "strings"
-
 // violations has, for each rule, sources that it must catch: a path, then the
 // file; several files are split by "---".
 var violations = map[string][]string{
@@ -30,18 +28,6 @@ var violations = map[string][]string{
 		imports("raftnode/x.go", "github.com/prometheus/client_golang/prometheus"),
 		"httpapi/x.go\npackage httpapi\nimport . \"strings\"\nvar _ = ToUpper\n",
 	},
-	"lease-import": {
-		imports("lease/x.go", "os"), imports("lease/x.go", "net/http"), imports("lease/x.go", "sync"),
-		imports("lease/x.go", "sync/atomic"), imports("lease/x.go", "math/rand/v2"), imports("lease/x.go", "crypto/rand"),
-		imports("lease/x.go", "hash/maphash"), imports("lease/sub/x.go", "log/slog"), imports("lease/x.go", "os/exec"),
-	},
-	"lease-clock": {
-		leaseUsing("time", "var x = time.Now()"), leaseUsing("time", "var x = time.Since"),
-		leaseUsing("time", "var x = time.After(1)"),
-		leaseUsing("time", "func f() { time.Sleep(1) }"), leaseUsing("time", "var x *time.Timer"),
-		leaseUsing("time", "var x = time.NewTicker"),
-		"lease/x.go\npackage lease\nimport clock \"time\"\nvar x = clock.Now()\n",
-	},
 	"lease-concurrency": {
 		lease("func f() { go f() }"), lease("type x chan int"), lease("func f(c x) { select {} }"),
 		lease("func f() { c <- 1 }"), lease("func f() { <-c }"),
@@ -59,30 +45,7 @@ var violations = map[string][]string{
 		lease("var x float64"), lease("func f(n int) int { return int(float32(n) / 3) }"), lease("var x = 0.5"),
 		lease("var x complex128"),
 	},
-	"banned-call": {
-		"httpapi/x.go\npackage httpapi\nimport \"github.com/gin-gonic/gin\"\nvar e = gin.Default()\n",
-		"httpapi/x.go\npackage httpapi\nimport \"net/http\"\nvar m = http.DefaultServeMux\n",
-		"cli/x.go\npackage cli\nimport \"net/http\"\nfunc f() error { return http.ListenAndServe(\"\", nil) }\n",
-		"client/x.go\npackage client\nimport \"net/http\"\nvar get = http.Get\n",
-		"metrics/x.go\npackage metrics\nimport \"github.com/prometheus/client_golang/prometheus\"\nfunc init() { prometheus.MustRegister() }\n",
-		"metrics/x.go\npackage metrics\nimport \"github.com/prometheus/client_golang/prometheus/promauto\"\nvar c = promauto.NewCounter\n",
-		"metrics/x.go\npackage metrics\nimport \"github.com/prometheus/client_golang/prometheus/promhttp\"\nvar h = promhttp.Handler()\n",
-	},
-	"wall-clock": {
-		"raftnode/x.go\npackage raftnode\nimport \"time\"\nfunc f() int64 { return time.Now().UnixNano() }\n",
-	},
-	"raft-restore": {
-		"raftnode/x.go\npackage raftnode\nimport \"github.com/hashicorp/raft\"\nfunc f(r *raft.Raft) error { return r.Restore(nil, nil, 0) }\n",
-		"raftnode/x_test.go\npackage raftnode\nfunc f(n *Node) error { return n.raft.Restore(meta, r, time) }\n",
-		"raftnode/x.go\npackage raftnode\nimport \"github.com/hashicorp/raft\"\nfunc f(r *raft.Raft) any { return r.Restore }\n",
-	},
 	"sleeping-test": {"raftnode/x_test.go\npackage raftnode\nimport \"time\"\nfunc f() { time.Sleep(1) }\n"},
-	"skipped-test": {
-		testSource("func TestX(t *testing.T) { t.Skip() }"),
-		testSource("func TestX(t *testing.T) { t.Run(\"\", func(u *testing.T) { if true { u.Skipf(\"\") } }) }"),
-		testSource("func need(tb testing.TB) { tb.SkipNow() }"),
-		testSource("func (c *cluster) need() { c.t.Skip() }"),
-	},
 	"documented-test": {
 		documents("go test ./lease -run TestY"),
 		documents("go test ./lease -run 'TestX|TestY' -count=1"),
@@ -90,6 +53,9 @@ var violations = map[string][]string{
 		documents("go test ./lease -run '^$' -fuzz FuzzY"),
 		documents("cd lease && go test -run TestY"),
 		documents("TestY"),
+		documents("go test ./lease -run TestSlow"),
+		documents("go test -tags long ./lease -run TestSlow"),
+		documents("go test ./raftnode"),
 	},
 	"dead-link": {
 		"docs/x.md\n[a page](y.md)\n",
@@ -104,9 +70,7 @@ var violations = map[string][]string{
 		"cli/x.go\n// Package cli is new.\npackage cli\n",
 		"client/x.go\n// Package client is " + notALibrary + "\npackage client\n",
 	},
-	"file-length":     {"cli/x.go\npackage cli\n" + strings.Repeat("//\n", maxFileLines)},
-	"function-length": {"cli/x.go\npackage cli\nfunc f() {\n" + strings.Repeat("\tf()\n", maxFunctionLines-1) + "}\n"},
-	"whole-node":      {"raftnode/x.go\npackage raftnode\ntype part struct{ node *Node }\n"},
+	"whole-node": {"raftnode/x.go\npackage raftnode\ntype part struct{ node *Node }\n"},
 	"machine-path": {
 		"README.md\nRun it in /ro" + "ot/sidelock.\n",
 		"deploy/x.yaml\npath: /ho" + "me/ann/data\n",
@@ -130,15 +94,11 @@ var proper = []string{
 	imports("raftnode/x_test.go", modulePath+"/test/support/simnet"),
 	imports("lease/x_test.go", "pgregory.net/rapid"),
 	"lease/x.go\npackage lease\nimport (\n\t\"maps\"\n\t\"slices\"\n)\nvar m map[int]int\nfunc f() { for range slices.Sorted(maps.Keys(m)) { } }\n",
-	"raftnode/x.go\npackage raftnode\nimport (\n\t\"github.com/hashicorp/raft\"\n\t\"" + modulePath + "/lease\"\n)\nvar _ raft.FSM\nvar s, err = lease.Restore(nil)\n",
 	"raftnode/x_test.go\npackage raftnode\nimport (\n\t\"testing/synctest\"\n\t\"time\"\n)\nfunc f() { synctest.Wait(); time.Sleep(1) }\n",
-	"lease/x_test.go\npackage lease\nimport (\n\t\"testing\"\n\t\"pgregory.net/rapid\"\n)\nfunc TestX(t *testing.T) { rapid.Check(t, func(t *rapid.T) { t.Skip() }) }\n",
-	"cli/x_test.go\npackage cli\n" + strings.Repeat("//\n", maxFileLines),
-	"cli/x.go\npackage cli\nfunc f() {\n" + strings.Repeat("\tf()\n", maxFunctionLines-2) + "}\n",
-	"httpapi/x_test.go\npackage httpapi\nimport \"net/http\"\nvar get = http.Get\n",
 	"cli/x.go\n// Package cli is not\n// for other modules: any release may change it.\npackage cli\n---\nclient/x.go\n// Package client is new.\npackage client\n",
 	documents("go test ./... -run 'TestX/part' -timeout 30m   # and -run Y"),
 	documents("cd lease && go test -run TestX ./..."),
+	documents("go test -tags e2e,long ./lease -run TestSlow"),
 	"docs/x.md\n# `a`: B\n# A b\n[1](#a-b-1) [2](../docs) [3](../api/x.go) [4](https://example.org#x)\n---\napi/x.go\npackage api\n",
 	"docs/x.md\nsee https://example.org/home/page and ./work/x and homework/x\n",
 }
@@ -153,11 +113,8 @@ func leaseUsing(imported, body string) string {
 	return "lease/x.go\npackage lease\nimport \"" + imported + "\"\n" + body + "\n"
 }
 
-func testSource(body string) string {
-	return "raftnode/x_test.go\npackage raftnode\nimport \"testing\"\n" + body + "\n"
-}
-
 func documents(command string) string {
 	return "docs/x.md\nRun `" + command +
-		"`.\n---\nlease/x_test.go\npackage lease\nimport \"testing\"\nfunc TestX(t *testing.T) {}\n"
+		"`.\n---\nlease/x_test.go\npackage lease\nimport \"testing\"\nfunc TestX(t *testing.T) {}\n" +
+		"---\nlease/y_test.go\n//go:build e2e\n\npackage lease\nimport \"testing\"\nfunc TestSlow(t *testing.T) {}\n"
 }

@@ -10,15 +10,6 @@ import (
 	"strings"
 )
 
-const (
-	maxFileLines     = 400 // of a file that is not a test
-	maxFunctionLines = 80  // of a function that is not a test's, its doc comment apart
-)
-
-// longFiles are exempt from maxFileLines. It is empty, and an entry needs a
-// reason beside it.
-var longFiles = []string{}
-
 // emptyNames say nothing about what is in a package or a file.
 var emptyNames = []string{"util", "utils", "common", "helper", "helpers", "manager", "misc", "base", "shared"}
 
@@ -46,30 +37,6 @@ func checkLibraries(t *tree, found report) {
 		if strings.HasPrefix(about, "Package ") && !strings.HasPrefix(f.dir, "internal/") && !strings.HasPrefix(f.dir, "test/") &&
 			!strings.Contains(f.dir, "/internal/") && anyMatches(libraries, f.dir) == strings.Contains(about, notALibrary) {
 			found(f.path, "the comment of a package says %q, unless releases keep it: see docs/releases.md", notALibrary)
-		}
-	})
-}
-
-func checkFileLength(t *tree, found report) {
-	t.shipped(func(f *goFile) {
-		if lines := bytes.Count(f.src, []byte("\n")); lines > maxFileLines && !slices.Contains(longFiles, f.path) {
-			found(f.path, "%d lines, at most %d: split it by what is in it", lines, maxFileLines)
-		}
-	})
-}
-
-func checkFunctionLength(t *tree, found report) {
-	t.shipped(func(f *goFile) {
-		for _, decl := range f.ast.Decls {
-			fn, ok := decl.(*ast.FuncDecl)
-			if !ok {
-				continue
-			}
-			lines := f.fset.Position(fn.End()).Line - f.fset.Position(fn.Pos()).Line + 1
-			if lines > maxFunctionLines {
-				found(f.at(fn), "function %s has %d lines, at most %d: it should fit a screen", fn.Name.Name, lines,
-					maxFunctionLines)
-			}
 		}
 	})
 }

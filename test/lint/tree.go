@@ -36,7 +36,7 @@ type tree struct {
 	fset     *token.FileSet
 	goFiles  []*goFile
 	texts    map[string][]byte   // every text file, Go or not
-	tests    map[string][]string // names of the tests in each test file, those of other modules too
+	tests    map[string]testFile // every test file, including those of other modules
 	paths    map[string]bool     // every file and directory, those of other modules too
 	importer types.Importer      // for rules that need types; nil: imports are not resolved
 	typed    []*typedPackage     // of leasePackages
@@ -45,7 +45,7 @@ type tree struct {
 // load reads the tree below the root of fsys. Other modules, test data and the
 // version control's own files are no part of it.
 func load(fsys fs.FS) (*tree, error) {
-	t := &tree{fset: token.NewFileSet(), texts: map[string][]byte{}, tests: map[string][]string{},
+	t := &tree{fset: token.NewFileSet(), texts: map[string][]byte{}, tests: map[string]testFile{},
 		paths: map[string]bool{}}
 	err := fs.WalkDir(fsys, ".", func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -82,7 +82,7 @@ func (t *tree) addTests(fsys fs.FS, root string) error {
 		if err == nil && strings.HasSuffix(p, "_test.go") {
 			var src []byte
 			src, err = fs.ReadFile(fsys, p)
-			t.tests[p] = testNames(src)
+			t.tests[p] = parseTestFile(src)
 		}
 		return err
 	})
@@ -110,7 +110,7 @@ func (t *tree) add(fsys fs.FS, p string, d fs.DirEntry) error {
 	}
 	t.texts[p] = src
 	if strings.HasSuffix(p, "_test.go") {
-		t.tests[p] = testNames(src)
+		t.tests[p] = parseTestFile(src)
 	}
 	if strings.HasSuffix(p, ".go") && !strings.Contains("/"+p, "/testdata/") {
 		t.goFiles = append(t.goFiles, parse(t.fset, p, src))

@@ -4,7 +4,6 @@ package mutants
 var roleBugs = []mutant{
 	{"roles: read of a state that a restart of raft has emptied", "raftnode/internal/replica/machine.go", "	case <-over:\n		return false\n", "	case <-over:\n		f(m.state)\n		return true\n",
 		"./raftnode", "TestQuery_RaftRestarts|TestReadUntil"},
-	{"roles: times that were stored as numbers are compared", "test/lint/bans.go", "sel.Sel.Name == \"UnixNano\"", "sel.Sel.Name == \"\"", "./test/lint", "."},
 	{"roles: a voter ends on a demotion that is not committed", "raftnode/internal/replica/member.go", "Votes(c, m.id) || Votes(m.configured.committed(), m.id)", "Votes(c, m.id)", "./raftnode", "TestLeave_Demotion"},
 	{"roles: a voter with the only copy of its demotion does not campaign", "raftnode/internal/replica/campaign.go", "index == Pending && ", "index != Pending && ", "./raftnode", "TestLeave_Demotion"},
 	{"roles: a voter ends while raft restarts", "raftnode/internal/membership/removal.go", "return !isRestarting && (", "return (!isRestarting || true) && (", "./raftnode", "TestLeave_Raft"},
