@@ -1,36 +1,55 @@
-# What one does here, by name. Each target is a command that one could type as well; nothing is hidden.
+# Common development tasks. Run `make help` for a list.
 
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null)
 STAMP   := -X github.com/sidelock/sidelock/internal/version.stampedVersion=$(VERSION) -X github.com/sidelock/sidelock/internal/version.stampedCommit=$(COMMIT)
 
-.PHONY: build help test check lint bench release clean
+# These test suites are modules of their own, so that their dependencies do not become sidelock's.
+TEST_MODULES := test/manifests test/compat test/ui
 
-# Without CGO_ENABLED=0, the program needs the C library of this machine, and does not start on older systems or on Alpine.
-build: ## ./sidelock, which runs on every Linux
+E2E_TEST := go test -count=1 -tags=e2e,nomsgpack -timeout=30m
+LINT     := "$$(go tool -modfile=tools/mod/go.mod -n golangci-lint)"
+
+.PHONY: build help test e2e race lint check bench release clean
+
+# Without CGO_ENABLED=0, the binary links against this machine's C library and fails on older systems and on Alpine.
+build: ## build ./sidelock as a static binary
 	CGO_ENABLED=0 go build -trimpath -tags=nomsgpack -ldflags '$(STAMP)' .
 
-help: ## this list
-	@sed -n 's/^\([a-z]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 10
+help: ## list the targets
+	@sed -n 's/^\([a-z0-9]*\):.*## /\1	/p' $(MAKEFILE_LIST) | expand -t 10
 
-test: ## all that a change has to pass, in minutes
+test: ## run the default test suite, which needs only Go
 	go test ./...
 
-check: ## what CI runs
+# test/hostile measures memory and latency, so it runs alone.
+e2e: ## run the end-to-end suite; .ci/install installs what it needs
+	$(E2E_TEST) $$(go list ./... | grep -v /test/hostile)
+	$(E2E_TEST) ./test/hostile
+	$(E2E_TEST) -tags=nextrelease -run FixedHistory ./lease
+	for module in $(TEST_MODULES); do (cd $$module && $(E2E_TEST) -parallel=4 ./...) || exit; done
+
+# The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
+# exercise the whole package.
+race: ## run the concurrent packages under the race detector
+	$(E2E_TEST) -race ./cli ./client ./httpapi ./server ./raftnode/internal/... ./internal/reload
+	$(E2E_TEST) -race -run 'TestStorm|TestSearch$$|TestLog_UsedByAll' ./raftnode ./internal/store/wal
+
+lint: ## check formatting and go.mod files, and run golangci-lint
+	@test -z "$$(gofmt -l . | tee /dev/stderr)"
+	for module in . $(TEST_MODULES) test/kubernetes/lease tools/mod; do go -C $$module mod tidy -diff || exit; done
+	lint=$(LINT) && for module in . $(TEST_MODULES); do (cd $$module && "$$lint" run) || exit; done
+
+check: ## run everything that CI runs
 	bash .ci/run
 
-lint: ## what a reader would say first
-	@test -z "$$(gofmt -l . | tee /dev/stderr)"
-	go vet ./...
-	go tool -modfile=tools/mod/go.mod staticcheck ./...
-
-bench: ## a group of three on this machine, under load; see bench/RESULTS.md
+bench: ## benchmark a local three-node cluster; see bench/RESULTS.md
 	go run ./bench
 
-release: ## dist/: archives, images, SBOM and checksums; then tries them
+release: ## build archives, images, an SBOM and checksums in dist/, and test them
 	VERSION=$(VERSION) COMMIT=$(COMMIT) bash tools/release.sh
 	bash tools/try.sh
 	@ls -sh1 dist
 
-clean: ## no more ./sidelock and dist/
+clean: ## remove ./sidelock and dist/
 	rm -rf dist sidelock

@@ -130,7 +130,7 @@ func testAlone(t *testing.T) {
 	end(second)
 }
 
-// testDev runs the command of the README for machines without Go, and calls its sidecars from outside.
+// testDev runs the command of the README for systems other than Linux, and calls its sidecars from outside.
 func testDev(t *testing.T) {
 	id := must(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
 	defer func() { must(t, "docker", "rm", "--force", "--volumes", id) }()

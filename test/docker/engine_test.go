@@ -21,11 +21,7 @@ import (
 	"time"
 )
 
-var (
-	cache = flag.String("cache", "",
-		"a Go build cache for the image's build stage, so that it does not compile what was compiled here")
-	image = flag.String("image", "", "run this image, and do not build one")
-)
+var image = flag.String("image", "", "test this image instead of building one")
 
 // command runs a program to its end, and returns what it printed.
 func command(t testing.TB, dir string, env []string, name string, args ...string) (string, error) {
@@ -81,7 +77,7 @@ func base(t *testing.T, name string, changes []string, add func(*layer)) {
 		cmd.Wait()
 		must(t, "docker", "image", "rm", "--force", name)
 	})
-	l := &layer{t: t, w: tar.NewWriter(in)}
+	l := &layer{t: t, w: tar.NewWriter(in), have: map[string]bool{}}
 	add(l)
 	if err := errors.Join(l.w.Close(), in.Close(), cmd.Wait()); err != nil {
 		t.Fatalf("docker import %s: %v\n%s", name, err, out.String())
@@ -92,7 +88,7 @@ func base(t *testing.T, name string, changes []string, add func(*layer)) {
 type layer struct {
 	t    *testing.T
 	w    *tar.Writer
-	have []string
+	have map[string]bool
 }
 
 func (l *layer) dir(name string, mode int64) {
@@ -124,10 +120,10 @@ func (l *layer) program(names ...string) {
 // copy adds a file, under a name.
 func (l *layer) copy(from, name string) {
 	l.t.Helper()
-	if slices.Contains(l.have, name) {
+	if l.have[name] {
 		return
 	}
-	l.have = append(l.have, name)
+	l.have[name] = true
 	info, err := os.Stat(from)
 	if err != nil {
 		l.t.Fatal(err)
@@ -187,10 +183,27 @@ func goImage(t *testing.T) {
 				l.tree(filepath.Join(root, name), "/usr/local/go/"+name)
 			}
 		}
-		if *cache != "" {
-			l.tree(*cache, "/go/cache")
-		}
+		addBuildCache(t, l)
 	})
+}
+
+// addBuildCache compiles sidelock's packages on this machine with the Dockerfile's flags, and adds them
+// to the layer as its Go build cache. Otherwise every run would compile them again in the container.
+func addBuildCache(t *testing.T, l *layer) {
+	t.Helper()
+	env := []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -tags=nomsgpack"}
+	packages, err := command(t, "../..", env, "go", "list", "-export", "-deps", "-f", "{{.Export}}", ".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cache := must(t, "go", "env", "GOCACHE")
+	index, err := filepath.Glob(filepath.Join(cache, "*", "*-a"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range slices.Concat(strings.Fields(packages), index) {
+		l.copy(path, "/go/cache"+strings.TrimPrefix(path, cache))
+	}
 }
 
 // curlImage is what the example applications run in: a shell and curl.
