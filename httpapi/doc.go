@@ -5,7 +5,7 @@
 // handler of its route. docs/design.md shows the path of a request, and where to change what.
 //
 // connection.go records how each connection ended, because a hold ends when its client closes the
-// connection. secured.go adds TLS and preserves that information.
+// connection. tls.go adds TLS and preserves that information.
 //
 // The contract for callers is openapi.yaml in package api. Sidecars serve it, and the tests check
 // every answer against it.

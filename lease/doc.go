@@ -38,11 +38,11 @@
 // those below:
 //
 //	State      apply.go       Apply, and the life of a command
-//	commands   operations.go  one handler for each operation: acquire.go, leases.go, release.go, …
+//	commands   apply.go       one handler for each operation: acquire.go, leases.go, release.go, …
 //	admission  admission.go   who holds a name, who waits, and the events
-//	records    records.go     changes of the tables, and what is derived from them
+//	records    tables.go      changes of the tables, and what is derived from them
 //	dedup      dedup.go       the results of earlier commands
-//	view       view.go        answers to questions; answer.go
+//	view       query.go       results and read-only queries
 //
 // Start reading at State.Apply. State is not safe for concurrent use, except that a Snapshot may be
 // written while Apply runs.

@@ -141,7 +141,7 @@ func (s *commands) resume(c *Command, k *Renewal) {
 		return
 	}
 	p, found := s.placeAt(&r, nameKey{k.Space, k.Name})
-	if found && p.standing() == Holding && p.id == r.places.at(0) { // which has the attempts, see together.go
+	if found && p.standing() == Holding && p.id == r.places.at(0) { // which has the attempts, see acquire.go
 		s.attend(&Command{Identity: c.Identity, Attempt: k.Attempt}, r, p)
 	}
 }

@@ -18,7 +18,7 @@ func init() {
 	raftnode.Outside.Programs = runPrograms
 }
 
-// apiNode makes the types of a node's methods those of the API, as package sidecar does.
+// apiNode makes the types of a node's methods those of the API, as package server does.
 type apiNode struct{ *raftnode.Node }
 
 func (n apiNode) Hold(ctx context.Context, c lease.Command, wait time.Duration) (httpapi.Holding, raftnode.Outcome,

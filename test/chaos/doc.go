@@ -9,7 +9,7 @@
 // every frame of a stream, is checked against openapi.yaml. A test's TestMain calls [Main], which
 // builds the program once.
 //
-// The test files, by subject:
+// The tests that start processes have the build tag e2e. The test files, by subject:
 //
 //   - One fault, and its effect on locks and queues: killed, paused, restart, drain, minority,
 //     refused, links.

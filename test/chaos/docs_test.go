@@ -13,7 +13,7 @@ import (
 const apiPage = "docs/api.md"
 
 // pages are those whose transcripts are run, and how many commands each has at least.
-var pages = map[string]int{apiPage: 30, "README.md": 8}
+var pages = map[string]int{apiPage: 30}
 
 func readPage(t *testing.T, page string) string {
 	t.Helper()

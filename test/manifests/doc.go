@@ -1,4 +1,4 @@
-// Package check holds the files of deploy/ against the program that they start and the systems that
+// Package manifests holds the files of deploy/ against the program that they start and the systems that
 // they are for.
 //
 // Each variant of deploy/kubernetes is built by kustomize, read as strictly as an API server reads
@@ -7,4 +7,4 @@
 // with their arguments and variables, on loopback addresses and temporary directories.
 //
 // It is a module of its own, so that the program does not depend on the API of Kubernetes.
-package check
+package manifests

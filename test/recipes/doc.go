@@ -8,6 +8,6 @@
 // what may differ between the page and the output. faults_test.go and ends_test.go add faults that
 // a page cannot show.
 //
-// The tests need bash, curl, jq, python3, setpriv, setsid, timeout and PostgreSQL's programs. Those of the
+// The tests that run commands have the build tag e2e. They need bash, curl, jq, python3, setpriv, setsid, timeout and PostgreSQL's programs. Those of the
 // clients need node and java.
 package recipes

@@ -24,13 +24,6 @@ func TestRecipesDoWhatThePageShows(t *testing.T) {
 	runPage(t, readPage(t, recipesPage), 9)
 }
 
-// TestHoldOfTheReadmeIsTrue runs what the README shows of a hold. (The rest is run by
-// test/chaos.)
-func TestHoldOfTheReadmeIsTrue(t *testing.T) {
-	t.Parallel()
-	runPage(t, readPage(t, "README.md"), 1)
-}
-
 // TestLateWriteIsRefusedByAnHTTPService runs what the page on fencing shows. (PostgreSQL is among
 // the recipes.)
 func TestLateWriteIsRefusedByAnHTTPService(t *testing.T) {

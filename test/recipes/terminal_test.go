@@ -58,6 +58,8 @@ type terminal struct {
 	lines    chan string // all that comes out, of bash and of what it runs; closed when nothing can come any more
 	kept     []string    // of them, those that have come and have not been looked at
 	loose    bool        // any lines may come
+
+	anyStatus bool // the page does not show HTTP status codes
 }
 
 // open starts a terminal; more is further environment. It ends with the test.
@@ -239,7 +241,7 @@ func (x *terminal) ask(s step, command string) (rest []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if string(code) != s.status {
+	if !x.anyStatus && string(code) != s.status {
 		return nil, fmt.Errorf("status %s, the page says %q: %s", code, s.status, text)
 	}
 	trial, rest := x.bound.clone(), s.want

@@ -3,7 +3,7 @@
 //
 // It is a module of its own, for two reasons. `go test ./...` of the project must not need a
 // browser, and a test of ours does not skip itself: here whoever runs the tests says so, as
-// `.ci/run` does where it finds or can install Chromium. And people who import the client, or
+// `make e2e` does. And people who import the client, or
 // vulnerability scanners that read go.mod, need not hear of a browser's remote control. The price
 // is that the requirements of the project stand in this go.mod once more: when they change, run `go
 // mod tidy` here too, which `.ci/run` demands.

@@ -31,7 +31,7 @@ const (
 // discovery looks for the other sidecars: every SearchEvery, after a failed dial, and every searchAgain
 // while no Raft leader is known. It finds members that have moved, the Raft leader, and other groups.
 // Members, and all sidecars that are new in the group, also look every lookEvery for new nodes, which
-// then join instead of founding a second group (see package form).
+// then join instead of founding a second group (see package bootstrap).
 //
 // The fields belong to the goroutine of run, except lost and callers.
 type discovery struct {

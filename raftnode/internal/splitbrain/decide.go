@@ -1,5 +1,5 @@
 // Package splitbrain decides what another group is to the group of this node. It has no I/O, no clock
-// and no log: package group finds the facts, and acts on the verdict.
+// and no log: package membership finds the facts, and acts on the verdict.
 package splitbrain
 
 import (
