@@ -13,6 +13,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestYear_FiveMachines_EachRoundIsDoneOnce runs a regular job on five machines for a year, with the
@@ -26,6 +27,9 @@ func TestYear_FiveMachines_EachRoundIsDoneOnce(t *testing.T) {
 			line := &crontabs[i]
 			if line.wild && len(zones) > 1 {
 				continue // half past in India is another hour than that of the others
+			}
+			if (seed+i)%4 >= testenv.Cases(1, 4) {
+				continue // the default suite runs each line in only one of the four sets of zones
 			}
 			t.Run(fmt.Sprint(line.fields, " in ", zones), func(t *testing.T) {
 				t.Parallel()

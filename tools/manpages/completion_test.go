@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -9,31 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/cli"
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testenv"
-	"github.com/spf13/pflag"
 )
 
 func TestMain(m *testing.M) { os.Exit(chaos.Main(m)) }
-
-func TestManual_EachCommand_HasPageWithItsFlags(t *testing.T) {
-	dir := written(t)
-	for _, command := range cli.Command().Commands() {
-		if command.Name() == "help" { // cobra writes no page for it
-			continue
-		}
-		page, err := os.ReadFile(filepath.Join(dir, "man", "sidelock-"+command.Name()+".1"))
-		if err != nil {
-			t.Error(err)
-		}
-		command.Flags().VisitAll(func(f *pflag.Flag) {
-			if !f.Hidden && !strings.Contains(strings.ReplaceAll(string(page), `\-`, "-"), "--"+f.Name) {
-				t.Errorf("the page of %s has no flag --%s", command.Name(), f.Name)
-			}
-		})
-	}
-}
 
 // completed are the first words that each shell offers for what was typed.
 var completed = map[string]string{

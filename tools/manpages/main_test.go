@@ -1,0 +1,32 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/cli"
+	"github.com/spf13/pflag"
+)
+
+func TestManual_EachCommand_HasPageWithItsFlags(t *testing.T) {
+	dir := t.TempDir()
+	if err := write(dir, "v1.2.3"); err != nil {
+		t.Fatal(err)
+	}
+	for _, command := range cli.Command().Commands() {
+		if command.Name() == "help" { // cobra writes no page for it
+			continue
+		}
+		page, err := os.ReadFile(filepath.Join(dir, "man", "sidelock-"+command.Name()+".1"))
+		if err != nil {
+			t.Error(err)
+		}
+		command.Flags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && !strings.Contains(strings.ReplaceAll(string(page), `\-`, "-"), "--"+f.Name) {
+				t.Errorf("the page of %s has no flag --%s", command.Name(), f.Name)
+			}
+		})
+	}
+}
