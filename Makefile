@@ -7,8 +7,9 @@ STAMP   := -X github.com/sidelock/sidelock/internal/version.stampedVersion=$(VER
 # These test suites are modules of their own, so that their dependencies do not become sidelock's.
 TEST_MODULES := test/manifests test/compat test/ui
 
-E2E_TEST := go test -count=1 -tags=e2e,nomsgpack -timeout=30m
-LINT     := "$$(go tool -modfile=tools/mod/go.mod -n golangci-lint)"
+E2E_TEST  := go test -count=1 -tags=e2e,nomsgpack -timeout=30m
+RACE_TEST := go test -count=1 -tags=nomsgpack -race
+LINT      := "$$(go tool -modfile=tools/mod/go.mod -n golangci-lint)"
 
 .PHONY: build help test e2e race lint check bench release clean
 
@@ -32,8 +33,9 @@ e2e: ## run the end-to-end suite; .ci/install installs what it needs
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
 # exercise the whole package.
 race: ## run the concurrent packages under the race detector
-	$(E2E_TEST) -race ./cli ./client ./httpapi ./server ./raftnode/internal/... ./internal/reload
-	$(E2E_TEST) -race -run 'TestStorm|TestSearch$$|TestLog_UsedByAll' ./raftnode ./internal/store/wal
+	$(RACE_TEST) ./cli ./httpapi ./server ./raftnode/internal/... ./internal/reload
+	$(RACE_TEST) -tags=e2e,nomsgpack ./client
+	$(RACE_TEST) -run 'TestStorm|TestSearch$$|TestLog_UsedByAll' ./raftnode ./internal/store/wal
 
 lint: ## check formatting and go.mod files, and run golangci-lint
 	@test -z "$$(gofmt -l . | tee /dev/stderr)"

@@ -3,6 +3,7 @@
 package chaos_test
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"log"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -67,4 +69,23 @@ func wantRising(t *testing.T, tokens ...uint64) {
 			t.Fatalf("tokens do not rise: %v", tokens)
 		}
 	}
+}
+
+// holderRole is set in the process of a holder, to the address of its sidecar.
+const holderRole = "SIDELOCK_TEST_HOLDER"
+
+// holderMain holds a lock through the Go client until it is lost.
+func holderMain(sidecar string) error {
+	c, err := client.New(sidecar)
+	if err != nil {
+		return err
+	}
+	lock, err := c.Lock(context.Background(), "job", client.LockOptions{})
+	if err != nil {
+		return err
+	}
+	fmt.Println(`{"event":"held"}`)
+	<-lock.Context().Done()
+	fmt.Println(`{"event":"lost"}`)
+	return nil
 }

@@ -3,7 +3,6 @@
 package chaos_test
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -12,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
@@ -89,25 +87,6 @@ func TestTable_TwoRegions(t *testing.T) {
 		})
 	}
 	t.Logf("docs/decide.md:\n%s", &rows)
-}
-
-// holderRole is set in the process of a holder, to the address of its sidecar.
-const holderRole = "SIDELOCK_TEST_HOLDER"
-
-// holderMain holds a lock through the Go client until it is lost.
-func holderMain(sidecar string) error {
-	c, err := client.New(sidecar)
-	if err != nil {
-		return err
-	}
-	lock, err := c.Lock(context.Background(), "job", client.LockOptions{})
-	if err != nil {
-		return err
-	}
-	fmt.Println(`{"event":"held"}`)
-	<-lock.Context().Done()
-	fmt.Println(`{"event":"lost"}`)
-	return nil
 }
 
 // TestTable_LostLock measures the row of sidelock in docs/comparison.md. First only the sidecar of the

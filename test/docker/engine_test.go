@@ -15,7 +15,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -197,12 +196,22 @@ func addBuildCache(t *testing.T, l *layer) {
 		t.Fatal(err)
 	}
 	cache := must(t, "go", "env", "GOCACHE")
+	add := func(path string) { l.copy(path, "/go/cache"+strings.TrimPrefix(path, cache)) }
+	outputs := map[string]bool{}
+	for path := range strings.FieldsSeq(packages) {
+		add(path)
+		outputs[strings.TrimSuffix(filepath.Base(path), "-d")] = true
+	}
+	// The go command finds an output through an index entry of the form "v1 ACTION OUTPUT SIZE TIME".
 	index, err := filepath.Glob(filepath.Join(cache, "*", "*-a"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range slices.Concat(strings.Fields(packages), index) {
-		l.copy(path, "/go/cache"+strings.TrimPrefix(path, cache))
+	for _, path := range index {
+		entry, _ := os.ReadFile(path) // a missing entry only costs a compilation
+		if fields := strings.Fields(string(entry)); len(fields) > 2 && outputs[fields[2]] {
+			add(path)
+		}
 	}
 }
 
