@@ -149,7 +149,7 @@ func (q *call) reserve() *problem {
 
 // awaitMemory waits until earlier bulk responses have left memory, so that another one may be built.
 // On a busy machine, both the responses of disconnected clients and garbage can linger. It returns
-// false if ctx ends or roomWithin passes first.
+// false if those responses outlast ctx or roomWithin; the wait for a collection is not limited.
 func (a *API) awaitMemory(ctx context.Context) bool {
 	if !a.answers.drain(ctx) {
 		return false

@@ -130,9 +130,7 @@ func (s *stream) state(ctx context.Context, d raftnode.Delivery, f raftnode.Filt
 			return err
 		}
 		began := time.Now()
-		err = s.q.flush(frame, StreamWrite)
-		inFlight.leave()
-		if err != nil || !more {
+		if err := s.sendCounted(frame, inFlight); err != nil || !more {
 			return err
 		}
 		remaining -= time.Since(began)
@@ -140,12 +138,18 @@ func (s *stream) state(ctx context.Context, d raftnode.Delivery, f raftnode.Filt
 	return os.ErrDeadlineExceeded
 }
 
+// sendCounted sends a frame that is already counted against MaxInFlight, and then stops counting it.
+func (s *stream) sendCounted(frame []byte, inFlight *transfer) error {
+	defer inFlight.leave()
+	return s.q.flush(frame, StreamWrite)
+}
+
 // errNoMemory ends an event stream whose state cannot be sent within the memory budget.
 var errNoMemory = errors.New("no memory available for the state of an event stream")
 
 // encodeStateFrame waits for this stream's turn and for memory, and encodes the next frame of a
 // state. The frame is counted against MaxInFlight before another stream gets its turn. The caller
-// must call inFlight.leave after sending it.
+// must pass both to sendCounted.
 func (s *stream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (
 	frame []byte, inFlight *transfer, more bool, err error) {
 	a := s.q.api

@@ -11,7 +11,7 @@ import (
 const minGarbageLimit = 32 << 20
 
 // garbageLimiter applies backpressure to bulk responses (lists, and the initial state of an event
-// stream) when the garbage collector falls behind.
+// stream), so that their garbage is bounded however late the collector runs.
 //
 // Building such a response allocates several times its size, so a few clients can produce hundreds of
 // megabytes of garbage per second. GOGC and GOMEMLIMIT are only targets: the runtime caps the
@@ -23,8 +23,10 @@ type garbageLimiter struct {
 	mu sync.Mutex // lets concurrent callers share one collection
 }
 
-// wait returns once uncollected garbage is at most half of the live heap, or minGarbageLimit if that
-// is more. If necessary, it runs a collection, which does not block other requests.
+// wait runs a collection if the heap has grown since the last one by more than minGarbageLimit and
+// by more than half. That is deliberately less than the server's GOGC of 75 allows, so that a full
+// cluster stays within its memory limit. Other bulk responses wait for the collection too; all
+// remaining requests continue.
 func (g *garbageLimiter) wait() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -23,7 +23,8 @@ const (
 	minLength = 1 << 15         // events that stay in a feed at any age
 	keepFor   = 5 * time.Second // younger events stay as well: a client can receive a large state meanwhile
 	maxBytes  = 16 << 20        // approximate size of all events in a feed
-	readBatch = 256             // events read at once
+	readBatch = 64              // events read at once
+	readBytes = 16 << 10        // encoded size at which a batch ends; every subscriber keeps one in memory
 	maxPassed = minLength / 4   // events that a filter excludes, until a subscriber is told its new position
 )
 
@@ -172,7 +173,8 @@ const (
 	readTooSlow                    // the feed no longer has the next event
 )
 
-// read returns up to readBatch events after a cursor, the cursor after them, and its position.
+// read returns a batch of events after a cursor, the cursor after them, and its position. A batch is
+// limited by readBatch and readBytes.
 func (f *Feed) read(c cursor) ([]Event, cursor, ID, readResult) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -184,11 +186,12 @@ func (f *Feed) read(c cursor) ([]Event, cursor, ID, readResult) {
 	}
 	unread := f.kept[c.next-f.first:]
 	unread = unread[:min(len(unread), readBatch)]
-	events := make([]Event, len(unread))
-	for i := range unread {
-		events[i] = Event{lease.DecodeEvent(unread[i].encoded), unread[i].id}
+	events := make([]Event, 0, len(unread))
+	for i, size := 0, 0; i < len(unread) && size < readBytes; i++ {
+		events = append(events, Event{lease.DecodeEvent(unread[i].encoded), unread[i].id})
+		size += len(unread[i].encoded)
 	}
-	c.next += uint64(len(unread))
+	c.next += uint64(len(events))
 	at := f.head
 	if c.next < f.next() {
 		at = events[len(events)-1].ID

@@ -106,3 +106,26 @@ func TestFeed_LargeEvents_BoundsBytes(t *testing.T) {
 		t.Errorf("%d of the last 9 events, %d", len(events), what)
 	}
 }
+
+// Hundreds of subscribers can replay the feed at once, and each keeps one batch in memory.
+func TestFeed_LargeEvents_ReadsSmallBatches(t *testing.T) {
+	const total, valueBytes, maxBatchBytes = 500, 1000, 20 << 10
+	var f Feed
+	f.Restart(0)
+	at, _ := f.seek(ID{1, 0})
+	for i := range uint64(total) {
+		f.Add(1+i, []lease.Event{{Kind: lease.EventGranted, Space: lease.Elections, Name: "a",
+			Value: strings.Repeat("v", valueBytes)}})
+	}
+	for read := 0; read < total; {
+		var events []Event
+		events, at, _, _ = f.read(at)
+		if len(events) == 0 || len(events)*valueBytes > maxBatchBytes {
+			t.Fatalf("got a batch of %d events of %d bytes each", len(events), valueBytes)
+		}
+		if want := (ID{uint64(1 + read), 1}); events[0].ID != want {
+			t.Fatalf("batch starts at %v, want %v", events[0].ID, want)
+		}
+		read += len(events)
+	}
+}
