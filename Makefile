@@ -7,7 +7,8 @@ STAMP   := -X github.com/sidelock/sidelock/internal/version.stampedVersion=$(VER
 # These test suites are modules of their own, so that their dependencies do not become sidelock's.
 TEST_MODULES := test/manifests test/compat test/ui
 
-E2E_TEST  := go test -count=1 -tags=e2e,nomsgpack -timeout=30m
+# The end-to-end tests build sidelock the way a release does.
+E2E_TEST  := CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false" go test -count=1 -tags=e2e,nomsgpack -timeout=30m
 RACE_TEST := go test -count=1 -tags=nomsgpack -race
 LINT      := "$$(go tool -modfile=tools/mod/go.mod -n golangci-lint)"
 
@@ -33,12 +34,12 @@ e2e: ## run the end-to-end suite; .ci/install installs what it needs
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
 # exercise the whole package.
 race: ## run the concurrent packages under the race detector
-	$(RACE_TEST) ./cli ./httpapi ./server ./raftnode/internal/... ./internal/reload
-	$(RACE_TEST) -tags=e2e,nomsgpack ./client
-	$(RACE_TEST) -run 'TestStorm|TestSearch$$|TestLog_UsedByAll' ./raftnode ./internal/store/wal
+	$(RACE_TEST) ./cli ./httpapi ./server ./internal/reload
+	$(RACE_TEST) -tags=e2e,nomsgpack ./client ./raftnode/internal/...
+	$(RACE_TEST) -tags=e2e,nomsgpack -run 'TestStorm|TestSearch$$|TestLog_UsedByAll' ./raftnode ./internal/store/wal
 
 lint: ## check formatting and go.mod files, and run golangci-lint
-	@test -z "$$(gofmt -l . | tee /dev/stderr)"
+	@files=$$(gofmt -l .) && test -z "$$files" || { echo "run gofmt on: $$files"; exit 1; }
 	for module in . $(TEST_MODULES) test/kubernetes/lease tools/mod; do go -C $$module mod tidy -diff || exit; done
 	lint=$(LINT) && for module in . $(TEST_MODULES); do (cd $$module && "$$lint" run) || exit; done
 

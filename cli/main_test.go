@@ -33,9 +33,11 @@ func TestMain(m *testing.M) {
 		os.Unsetenv(asProgramVar)
 		os.Exit(Main(os.Args[1:], os.Environ(), os.Stdout, os.Stderr, App{}))
 	}
+	// The jobs in these tests are shell scripts that use sh, sleep and timeout.
+	os.Setenv("PATH", os.Getenv("PATH")+":/usr/bin:/bin")
 	testenv.RestoreSignals()
 	cobra.EnableCommandSorting = false // as Main does
-	testenv.SetParallel(16)
+	testenv.SetParallel(10)
 	os.Exit(m.Run())
 }
 

@@ -19,8 +19,10 @@ import (
 // TestYear_FiveMachines_EachRoundIsDoneOnce runs a regular job on five machines for a year, with the
 // decisions of `run` and the real state machine. Clocks are wrong, machines and the whole group are off,
 // jobs fail or take too long, and supervisors start them again.
+//
+// It does not run in parallel with other tests. Its subtests keep every thread busy, which would delay
+// the goroutines of the tests that supervise real processes by seconds.
 func TestYear_FiveMachines_EachRoundIsDoneOnce(t *testing.T) {
-	t.Parallel()
 	for seed, zones := range [][]string{{"Europe/Berlin"}, {"America/New_York"}, {"Asia/Kolkata"},
 		{"Europe/Berlin", "America/New_York", "Asia/Kolkata"}} {
 		for i := range crontabs {

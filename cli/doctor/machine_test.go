@@ -105,12 +105,12 @@ func TestDataDir_CannotBeMade_Fails(t *testing.T) {
 	cfg.DataDir = file + "/below"
 	examine(t, cfg).want(t, Fail, DataDir, file, "not a directory")
 	examine(t, cfg).want(t, Fail, Disk, file+" cannot be written to")
-	if os.Geteuid() == 0 {
-		return // root may write everywhere
-	}
 	locked := t.TempDir()
 	if err := os.Chmod(locked, 0o500); err != nil {
 		t.Fatal(err)
+	}
+	if os.Geteuid() == 0 {
+		locked = "/proc" // root ignores permissions, but cannot create files here either
 	}
 	cfg.DataDir = locked + "/new"
 	examine(t, cfg).want(t, Fail, Disk, locked+" cannot be written to")

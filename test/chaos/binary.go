@@ -52,7 +52,8 @@ func Around(run func() int) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	dirs, err := goCommand("list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.Dir}}{{end}}", program)
+	dirs, err := goCommand("list", "-buildvcs=false", "-deps", "-f",
+		"{{if and .Module .Module.Main}}{{.Dir}}{{end}}", program)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -79,10 +80,33 @@ func Build(t testing.TB, version, tags string) string {
 // not use the race detector, which slows the processes down enough to change their timing.
 func build(dir, target, tags string) (string, error) {
 	path := filepath.Join(dir, "sidelock")
+	self, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
 	// Unlike "go build", "go run" keeps the linked program in Go's build cache. Only the first test
 	// package links it, and the others copy it.
-	_, err := goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "cp", target, path)
+	_, err = goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "'"+self+"' "+copyArg, target, path)
 	return path, err
+}
+
+// copyArg makes a test binary copy a program instead of running tests: "copy-program FROM TO". It
+// stands in for cp, because the default test suite may need nothing but Go on the PATH.
+const copyArg = "copy-program"
+
+func init() {
+	if len(os.Args) != 4 || os.Args[1] != copyArg {
+		return
+	}
+	content, err := os.ReadFile(os.Args[2])
+	if err == nil {
+		err = os.WriteFile(os.Args[3], content, 0o755)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(0)
 }
 
 // goCommand runs the go command in the program's own module and returns its standard output. The

@@ -26,7 +26,7 @@ func Require(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, name := range programs {
 		if _, err := exec.LookPath(name); err != nil {
-			Unavailable(t, "%s is not installed", name)
+			Unavailable(t, "%s is not installed (.ci/install installs it)", name)
 		}
 	}
 }
@@ -37,9 +37,9 @@ func Unavailable(t testing.TB, format string, args ...any) {
 	t.Helper()
 	reason := fmt.Sprintf(format, args...)
 	if os.Getenv(noSkipVar) != "" {
-		t.Fatalf("%s, and %s forbids skipping; .ci/install installs what the tests need", reason, noSkipVar)
+		t.Fatalf("%s, and %s forbids skipping", reason, noSkipVar)
 	} else {
-		t.Skipf("%s; .ci/install installs what the tests need", reason)
+		t.Skipf("%s", reason)
 	}
 }
 
