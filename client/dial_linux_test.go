@@ -49,8 +49,9 @@ func (s *sidecars) dialed(t *testing.T, port string) string {
 	return conn.RemoteAddr().String()
 }
 
+// The dial tests depend on dialNext in real time, so they do not run in parallel with the CPU-bound
+// simulations of this package, which can delay a goroutine for longer than that.
 func TestDial_NameWithThreeAddresses_ClientsSpread(t *testing.T) {
-	t.Parallel()
 	port, s, _ := named(t, -1)
 	used := map[string]bool{}
 	for range 100 {
@@ -69,7 +70,6 @@ func TestDial_NameWithThreeAddresses_ClientsSpread(t *testing.T) {
 
 // TestDial_AddressSilent_NextAnswersSoon: also if DNS has become silent, as when both were on one machine.
 func TestDial_AddressSilent_NextAnswersSoon(t *testing.T) {
-	t.Parallel()
 	port, s, listeners := named(t, 1)
 	dead := listeners[1].Addr().String()
 	s.order.Store(&[]string{"127.0.3.2", "127.0.3.3", "127.0.3.1"})
