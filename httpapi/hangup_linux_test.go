@@ -53,9 +53,8 @@ func vanish(t *testing.T, server, c *net.TCPConn) error {
 		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 100)
 	})
 	control(t, c, func(fd int) error {
-		filter := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
-		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER,
-			&unix.SockFprog{Len: 1, Filter: &filter[0]})
+		// Packets are sent with a lower TTL than this. A socket filter would need privileges on some kernels.
+		return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MINTTL, 255)
 	})
 	_, err := server.Write([]byte("are you there?"))
 	return err
