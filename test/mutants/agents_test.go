@@ -8,7 +8,7 @@ var agentBugs = []mutant{
 	{"agents: events: one member is asked", "httpapi/relay.go", "range q.api.node.EventMembers()", "range q.api.node.EventMembers()[:1]", "./httpapi", "TestEvents_Agent_"},
 	{"events: the state of a stopped replica is sent", "raftnode/internal/events/subscription.go", "				return Delivery{}, ErrEnded\n			default:\n", "				return d, nil\n			default:\n", "./raftnode/internal/events", "Subscription"},
 	{"agents: health: another sidecar's resignation goes unnoticed", "raftnode/internal/locks/submit.go", "s.cfg.Boot, s.watchLeadership)", "s.cfg.Boot, func(candidate, lease.Token) {})", "./raftnode", "TestElectionsThroughAgents"},
-	{"agents: health: a forced release goes unnoticed", "raftnode/internal/locks/leads.go", "a.Code != lease.StaleToken", "true", "./raftnode", "TestElectionsThroughAgents"},
+	{"agents: health: a forced release goes unnoticed", "raftnode/internal/locks/leads.go", "a.Code != lease.StaleToken", "(a.Code != lease.StaleToken || true)", "./raftnode", "TestElectionsThroughAgents"},
 	{"agents: health: a promotion denies leads", "raftnode/internal/locks/leaderships.go", " && one.token <= s.LastToken()", " && one.token > 0", "./raftnode/internal/locks", "TestLeadsOutliveAnOlder"},
 	{"agents: health: who answers without a Raft leader is lost", "raftnode/internal/membership/discovery.go", "				d.Peers.Probed(a.Hello.NodeID, asked)\n", "", "./raftnode", "TestWhoAnswersIsAlive"},
 	{"raft's forgotten entries are waited for", "raftnode/internal/replica/errors.go", "field.CanSet() &&", "field.CanSet() && false &&", "./raftnode/internal/replica", "RaftForgets"},

@@ -10,7 +10,7 @@ var wallBugs = []mutant{
 	{"wall: names are not looked at", "httpapi/auth.go", "given && !q.key.Reaches(name) {", "given && !q.key.Reaches(name) && false {", "./httpapi", "WhoMay"},
 	{"wall: every verb will do", "httpapi/auth.go", "if p := q.lacks(q.route.needs); p != nil {", "if p := q.lacks(anyKey); p != nil {", "./httpapi", "WhoMay"},
 	{"wall: an administrator's key releases by lease", "httpapi/call.go", "	needs := write\n", "	needs := write | admin\n", "./httpapi", "WhoMay"},
-	{"wall: a writer's key releases by force", "httpapi/call.go", "		needs = admin\n", "		needs = anyKey\n", "./httpapi", "WhoMay"},
+	{"wall: a writer's key releases by force", "httpapi/call.go", "		needs = admin\n", "		needs = anyKey\n", "./httpapi", "KeyLacksVerb"},
 	{"wall: a refusal logs the header", "httpapi/auth.go", "\"refused: the API key is not known\", \"op\", q.route.op,", "\"refused: the API key is not known\", \"op\", q.route.op, \"sent\", sent,", "./httpapi", "WhoMay"},
 	{"wall: lists show all", "httpapi/locks.go", "!span.One || in.Name == span.From {", "!span.One || in.Name != \"\" {", "./httpapi", "ListsShow"},
 	{"wall: events tell all", "httpapi/events.go", ", Reaches: q.key.Reaches}", "}", "./httpapi", "EventsTell"},
