@@ -56,6 +56,19 @@ func (w *stuckWriter) get(target string) *http.Request {
 	return r.WithContext(httpapi.NewServer(nil, nil, nil).ConnContext(r.Context(), stuckConn{cut: w.cut}))
 }
 
+// disconnectAll disconnects the clients that the server has not disconnected. Call it in a synctest
+// bubble.
+func disconnectAll(clients []*stuckWriter) {
+	synctest.Wait()
+	for _, w := range clients {
+		select {
+		case <-w.cut:
+		default:
+			close(w.cut)
+		}
+	}
+}
+
 type stuckConn struct {
 	net.Conn
 	cut chan struct{}
@@ -156,14 +169,7 @@ func TestInFlight_CutOffAnswersLinger_ListsWait(t *testing.T) {
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("answers have waited for %v", waited)
 		}
-		synctest.Wait()
-		for _, w := range clients {
-			select {
-			case <-w.cut:
-			default:
-				close(w.cut)
-			}
-		}
+		disconnectAll(clients)
 		done.Wait()
 	})
 }
@@ -399,7 +405,7 @@ func TestState_ClientsReadSlowly_TakeLittleMemory(t *testing.T) {
 	}
 }
 
-// Event streams used to encode further frames while those of disconnected clients were still in memory.
+// An event stream must not encode another frame while the frames of disconnected clients exceed the budget.
 func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams = 360
@@ -422,14 +428,7 @@ func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 		if limit := int64(2*httpapi.MaxInFlight + 1<<20); peak > limit {
 			t.Errorf("unsent frames took %d MiB, want at most %d MiB", peak>>20, limit>>20)
 		}
-		synctest.Wait()
-		for _, w := range clients {
-			select {
-			case <-w.cut:
-			default:
-				close(w.cut)
-			}
-		}
+		disconnectAll(clients)
 		done.Wait()
 	})
 }
