@@ -12,7 +12,7 @@ import (
 // TestAudited_EachOperation_IsDecided finds an operation that is new: is it recorded, or does it change
 // nothing for others?
 func TestAudited_EachOperation_IsDecided(t *testing.T) {
-	silent := []string{"OpOpenSession", "OpCreateLease", "OpRenewLease", "OpKeepAlive", "OpEndWait", "OpDisconnect", "OpDetach"}
+	silent := []string{"OpOpenSession", "OpCreateLease", "OpRenewLease", "OpKeepAlive", "OpResume", "OpEndWait", "OpDisconnect", "OpDetach"}
 	source, err := os.ReadFile("../lease/command.go")
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 func TestCause_EveryDetail_HasSentence(t *testing.T) {
 	seen := map[string]lease.Detail{}
 	for d := lease.DetailOtherName; d <= lease.DetailValuesOfKey; d++ {
-		text := (&problem{result: &lease.Result{Detail: d, Number: 1}}).cause()
+		text := (&problem{result: &lease.Result{Detail: d, Max: 1}}).cause()
 		if before, again := seen[text]; text == "" || again {
 			t.Errorf("details %d and %d have the sentence %q", before, d, text)
 		}
@@ -20,7 +20,7 @@ func TestCause_EveryDetail_HasSentence(t *testing.T) {
 }
 
 func TestCause_SeveralLocks_NamesTheOneThatIsTaken(t *testing.T) {
-	p := &problem{result: &lease.Result{Code: lease.LockHeld, Number: 1}, names: []string{"a", "b"}}
+	p := &problem{result: &lease.Result{Code: lease.LockHeld, NameIndex: 1}, names: []string{"a", "b"}}
 	if got, want := p.cause(), "b is free, but an earlier request waits for it and another lock at once"; got != want {
 		t.Errorf("%q", got)
 	}

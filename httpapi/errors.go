@@ -123,7 +123,7 @@ func (p *problem) document(c class) *api.Problem {
 	case lease.StaleToken:
 		out.Holders = convert(r.Holders, holderSummary)
 	case lease.ValueChanged:
-		out.Version = uint64(r.Token)
+		out.Version = uint64(r.Version)
 	case lease.LeaseEnded:
 		if r.Reason != lease.NotEnded {
 			out.Reason, out.EndedAgo = r.Reason.String(), new(millis(r.EndedAgo))
@@ -176,9 +176,9 @@ func (p *problem) cause() string {
 	case lease.DetailManyPlaces:
 		return fmt.Sprintf("one lease holds and waits for at most %d names; make another one", lease.MaxPlaces)
 	case lease.DetailLeases, lease.DetailBytes:
-		return "the group has its limit of " + lease.LimitText(r.Detail, r.Number)
+		return "the group has its limit of " + lease.LimitText(r.Detail, r.Max)
 	case lease.DetailRecentLeases:
-		return "the group has its limit of " + lease.LimitText(r.Detail, r.Number) +
+		return "the group has its limit of " + lease.LimitText(r.Detail, r.Max) +
 			": try again later, or take many locks with one lease"
 	case lease.DetailRecentOfKey:
 		return "this API key has ended too many leases in the last minute: try again later, or take many locks with one lease"
@@ -187,14 +187,14 @@ func (p *problem) cause() string {
 			"use one lock for all rounds of a job"
 	case lease.DetailRounds:
 		return fmt.Sprintf("the group remembers the rounds of %d locks for 400 days each, and has no room for another lock: "+
-			"use one lock for all rounds of a job", r.Number)
+			"use one lock for all rounds of a job", r.Max)
 	case lease.DetailValuesOfKey:
 		return "the values of this API key take as much room as is left for those of all others: " +
 			"delete some that nobody needs"
 	}
 	name := "the lock"
-	if r.Number < uint64(len(p.names)) {
-		name = p.names[r.Number]
+	if r.NameIndex < len(p.names) {
+		name = p.names[r.NameIndex]
 	}
 	switch {
 	case r.Code == lease.LockHeld && len(r.Holders) == 0:
@@ -205,19 +205,19 @@ func (p *problem) cause() string {
 		return "this lease still waits in line"
 	case r.Code == lease.StaleToken && r.Token != 0:
 		return "this lease has the name by another grant, or waits for it"
-	case r.Code == lease.ValueChanged && r.Token == 0:
+	case r.Code == lease.ValueChanged && r.Version == 0:
 		return "nothing happened: the lock has no value now; version=0 writes the first one"
 	case r.Code == lease.ValueChanged:
-		return fmt.Sprintf("nothing happened: the value has version %d now; read it again, and decide anew", r.Token)
+		return fmt.Sprintf("nothing happened: the value has version %d now; read it again, and decide anew", r.Version)
 	case r.Code == lease.ValuesFull:
 		return fmt.Sprintf("the values of all locks may take %d bytes together: delete some that nobody needs, "+
-			"or raise max_state_mib, of which they may take a quarter", r.Number)
+			"or raise max_state_mib, of which they may take a quarter", r.Max)
 	case len(p.names) > 1 && r.Code == lease.InvalidLimit:
 		return "several locks at once are exclusive: leave out " + r.Param
 	case r.Code == lease.InvalidRound:
 		return "a round needs one exclusive lock: leave out names, limit and mode"
-	case r.Code == lease.InvalidTTL && r.Number > 0:
-		return fmt.Sprintf("ttl must be at least %v in this group", time.Duration(r.Number))
+	case r.Code == lease.InvalidTTL && r.MinTTL > 0:
+		return fmt.Sprintf("ttl must be at least %v in this group", r.MinTTL)
 	case r.Code == lease.LeaseMismatch && r.Param != "":
 		return "this lease was made with another " + r.Param
 	case r.Code == lease.LeaseEnded && r.Reason == lease.NotEnded:

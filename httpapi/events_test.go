@@ -63,7 +63,7 @@ func subscribed(deliveries ...raftnode.Delivery) *fakeNode {
 func stateOf(t *testing.T, locks int, metadata ...lease.Pair) *lease.Snapshot {
 	t.Helper()
 	s, settings := lease.New(), lease.DefaultSettings()
-	commands := []lease.Command{{Op: lease.OpConfigure, Token: 1000, Settings: &settings},
+	commands := []lease.Command{{Op: lease.OpConfigure, MinToken: 1000, Settings: &settings},
 		{Op: lease.OpOpenSession, Node: "n1"}}
 	seq := uint64(0)
 	add := func(c lease.Command) {
@@ -317,7 +317,7 @@ func TestHistoryShowsWhoWhenAndWhy(t *testing.T) {
 func TestForcedReleaseIsForAdministratorsAlone(t *testing.T) {
 	n := newFakeNode()
 	n.do = func(_ context.Context, c lease.Command) (raftnode.Outcome, error) {
-		return raftnode.Outcome{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, Remaining: 8 * time.Second}},
+		return raftnode.Outcome{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, FreeIn: 8 * time.Second}},
 			nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})

@@ -20,7 +20,7 @@ import (
 // named is a state in which these locks are held and have values, and elections of the same names led.
 func named(names ...string) *lease.Snapshot {
 	s, settings := lease.New(), lease.DefaultSettings()
-	commands := []lease.Command{{Op: lease.OpConfigure, Token: 1000, Settings: &settings},
+	commands := []lease.Command{{Op: lease.OpConfigure, MinToken: 1000, Settings: &settings},
 		{Op: lease.OpOpenSession, Node: "n1"}}
 	for i, n := range names {
 		for j, space := range []lease.Space{lease.Locks, lease.Elections} {

@@ -240,7 +240,7 @@ func candidacy(name string, out raftnode.Outcome) any {
 
 func forced(name string, out *raftnode.Outcome) *api.Forced {
 	return &api.Forced{Name: name, State: "forced", Owner: out.Owner, Token: uint64(out.Token),
-		FreeIn: millis(out.Remaining)}
+		FreeIn: millis(out.FreeIn)}
 }
 
 func leaseGrant(out *raftnode.Outcome) *api.LeaseGrant {

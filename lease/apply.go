@@ -88,12 +88,12 @@ func (s *State) once(c *Command) Result {
 }
 
 // configure changes the limits that c.Settings has. It raises the feature level to at least c.Level, and
-// the fencing token to at least c.Token. At bootstrap, which sets all limits, and at recovery c.Token is
+// the fencing token to at least c.MinToken. At bootstrap, which sets all limits, and at recovery that is
 // the wall clock in microseconds, so that tokens rise even across a rebuilt group.
 func (s *commands) configure(c *Command) Result {
-	s.token, s.level = max(s.token, c.Token), max(s.level, c.Level, 1)
+	s.token, s.level = max(s.token, c.MinToken), max(s.level, c.Level, 1)
 	if _, booted := s.Settings(); !booted {
-		s.salt, s.recent.salt = c.Attempt, c.Attempt
+		s.salt, s.recent.salt = c.Salt, c.Salt
 	}
 	if c.Settings != nil {
 		s.settings = s.settings.With(*c.Settings)
@@ -123,6 +123,7 @@ var operations = []operation{
 	OpDisconnect:   {(*Command).checkPlace, (*commands).disconnect},
 	OpDetach:       {(*Command).checkPlace, (*commands).detach},
 	OpStore:        {(*Command).checkStore, (*commands).store},
+	OpResume:       {(*Command).checkRenewals, (*commands).resume},
 }
 
 // known reports whether this build has the operation.

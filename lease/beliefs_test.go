@@ -139,7 +139,7 @@ func (b *beliefs) command() Command {
 		return onLease(OpRenewLease, lease)
 	case 14:
 		c := onLease(OpRevokeLease, lease)
-		c.Why = any1(b, "", "why")
+		c.Force = any1(b, false, true)
 		return c
 	}
 	if lease == "explicit" {
@@ -167,7 +167,7 @@ func (b *beliefs) learn(c *Command, got *Result) {
 		})
 	case c.Op == OpForceRelease && c.Immediate: // unsafe: the holder may not know yet
 		b.forget(func(_ belief, t toldGrant) bool { return t.token == c.Token })
-	case c.Op == OpRevokeLease && c.Why == "", c.Op == OpDisconnect && c.Told:
+	case c.Op == OpRevokeLease && !c.Force, c.Op == OpDisconnect && c.Told:
 		b.forget(func(k belief, _ toldGrant) bool { return k.lease == c.Lease })
 	case holds && (c.Op == OpAcquire || c.Op == OpEndWait):
 		asked := b.asked[c.Lease]

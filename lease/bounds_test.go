@@ -261,7 +261,7 @@ func TestFull_EachLimit_IsThatOfTheRefusal(t *testing.T) {
 		}
 		refused := r.do(acquire("more", "more", func(c *Command) { c.Owner = strings.Repeat("o", MaxOwnerLen) }))
 		r.want(refused, TooManyLeases)
-		if got := r.s.Full(); got != want || LimitText(refused.Detail, refused.Number) != want {
+		if got := r.s.Full(); got != want || LimitText(refused.Detail, refused.Max) != want {
 			t.Errorf("%q, want %q; refused with %+v", got, want, refused)
 		}
 	}

@@ -3,10 +3,11 @@ package lease
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // entryVersion is the version of the entry format. New fields and operations do not change it.
-const entryVersion = 9
+const entryVersion = 10
 
 // AppendEntry appends the encoding of an entry to b.
 func AppendEntry(b []byte, e *Entry) []byte {
@@ -51,16 +52,17 @@ func DecodeEntry(b []byte) (Entry, error) {
 	return e, nil
 }
 
-// command codes the identity, then a bit for each optional field that is set, then their values. A later
-// release adds its fields at the end.
+// command codes the identity, a varint with one bit for each optional field that is set, and the values
+// of those fields. A later release adds its fields at the end.
 func (c *codec) command(m *Command) {
 	octet(c, &m.Op)
 	number(c, &m.Session)
 	number(c, &m.Seq)
 	number(c, &m.Low)
-	start := len(c.out)
-	set := c.bits()
-	bit := uint32(1)
+	start, set, bit := len(c.out), uint64(0), uint64(1)
+	if c.decodes {
+		set = c.varint()
+	}
 	value := func(given bool, code func()) {
 		if given && !c.decodes {
 			set |= bit
@@ -105,28 +107,18 @@ func (c *codec) command(m *Command) {
 	value(m.Settings != nil, func() { pointer(c, &m.Settings, c.settings) })
 	value(len(m.More) > 0, func() { list(c, &m.More, func(name *string) { text(c, name) }) })
 	value(m.Exit != nil, func() { pointer(c, &m.Exit, func(code *uint8) { octet(c, code) }) })
-	value(m.Version != nil, func() { pointer(c, &m.Version, func(version *Token) { number(c, version) }) })
+	value(m.IfVersion != nil, func() { pointer(c, &m.IfVersion, func(v *Version) { number(c, v) }) })
 	value(m.Write != nil, func() { pointer(c, &m.Write, c.write) })
+	flag(&m.Force)
+	value(m.Nonce != 0, func() { number(c, &m.Nonce) })
+	value(m.MinToken != 0, func() { number(c, &m.MinToken) })
+	value(m.Salt != 0, func() { number(c, &m.Salt) })
 	if !c.decodes {
-		binary.BigEndian.PutUint32(c.out[start:], set)
+		var buf [binary.MaxVarintLen64]byte
+		c.out = slices.Insert(c.out, start, binary.AppendUvarint(buf[:0], set)...)
 	} else if c.err == nil && (set >= bit || !m.Op.known()) {
 		c.fail(fmt.Errorf("operation %d with fields %#x: %w", m.Op, set, ErrNewer))
 	}
-}
-
-// bits decodes a set of 32 bits, or makes room for one.
-func (c *codec) bits() (set uint32) {
-	const size = 4
-	switch {
-	case !c.decodes:
-		c.out = append(c.out, make([]byte, size)...)
-	case len(c.in) < size:
-		c.fail(ErrCorrupt)
-	default:
-		set = binary.BigEndian.Uint32([]byte(c.in[:size]))
-		c.in = c.in[size:]
-	}
-	return set
 }
 
 func (c *codec) write(w *Write) {
@@ -222,7 +214,11 @@ func (c *codec) result(r *Result) {
 	signed(c, &r.RetryAfter)
 	text(c, &r.Param)
 	octet(c, &r.Detail)
-	number(c, &r.Number)
+	number(c, &r.Max)
+	signed(c, &r.MinTTL)
+	number(c, &r.NameIndex)
+	number(c, &r.Version)
+	signed(c, &r.FreeIn)
 	number(c, &r.Session)
 	optional(c, &r.Settings, c.settings)
 	signed(c, &r.Left)

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"reflect"
@@ -102,7 +103,7 @@ func TestUnknownIsNewerAndDamageIsCorrupt(t *testing.T) {
 	}
 	field := AppendEntry(nil, &Entry{})
 	field = append(field[:len(field)-1], 1, byte(OpKeepAlive), 1, 1, 0) // one command
-	field = append(field, 0x80, 0, 0, 0)                                // no build has 32 fields yet
+	field = binary.AppendUvarint(field, 1<<62)                          // no build has 63 fields yet
 	if _, err := DecodeEntry(field); !errors.Is(err, ErrNewer) {
 		t.Errorf("another field: %v", err)
 	}

@@ -70,17 +70,17 @@ func (live *session) answered(low uint64) {
 	}
 }
 
-// openSession opens a session. Repeated with the same nonce (Attempt), it returns the existing
+// openSession opens a session. Repeated with the same nonce, it returns the existing
 // session.
 func (s *dedup) openSession(c *Command) Result {
-	if made := s.openedBy(c.Attempt); made != 0 {
+	if made := s.openedBy(c.Nonce); made != 0 {
 		return Result{Session: made}
 	}
 	for s.sessions.Len() >= MaxSessions {
 		s.dropIdlest()
 	}
 	s.session++
-	s.sessions.Set(s.session, &session{node: strings.Clone(c.Node), used: s.clock, open: c.Attempt,
+	s.sessions.Set(s.session, &session{node: strings.Clone(c.Node), used: s.clock, open: c.Nonce,
 		results: new(btree.Map[uint64, string])})
 	return Result{Session: s.session}
 }

@@ -137,7 +137,7 @@ func FuzzApply(f *testing.F) {
 		{acquire("a", "x", more("b"), ttl(MaxTTL), wait), force("a", next, because("why"))},
 		{create("s"), acquire("db", "s"), release("db", "s", token(firstToken+1)), onLease(OpRenewLease, "s"), onLease(OpRevokeLease, "s")},
 		{campaign("e", "a", value("v")), campaign("e", "b"), renew("e", "a", election, value("w")), force("e", firstToken+1, immediate)},
-		{acquire("db", "a", writes("1", true)), store("db", "2", token(firstToken+1)), erase("db", version(next)), release("db", "a")},
+		{acquire("db", "a", writes("1", true)), store("db", "2", token(firstToken+1)), erase("db", version(Version(next))), release("db", "a")},
 		{acquire("db", "a", round("mon")), force("db", firstToken+1), acquire("db", "b", wait, round("mon"), runs(2)), waits("db", "b")},
 	} {
 		e := Entry{Term: 1, Now: Time(time.Second), Wall: 5}

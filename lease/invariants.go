@@ -75,7 +75,7 @@ func (c *checker) all() {
 	}
 	for name, v := range s.stored.Scan {
 		c.name = name
-		c.require(v.version != 0 && v.version <= s.token && v.index <= s.index && len(v.data) <= MaxDataBytes,
+		c.require(v.version != 0 && v.version <= Version(s.token) && v.index <= s.index && len(v.data) <= MaxDataBytes,
 			"a value is too large, or has a version or index from the future")
 		c.require(v.ends == 0 || s.holderWith(nameKey{Locks, name}, v.ends).id != 0,
 			"a value should have ended with its grant")
@@ -88,7 +88,7 @@ func (c *checker) all() {
 func (c *checker) place(p *place) {
 	s := c.s
 	c.name, c.id = p.name, p.id
-	c.require(p.space.valid() && p.token <= s.token && p.id <= s.serial && p.granted <= s.clock && p.queued <= s.clock,
+	c.require(p.space.valid() && p.token <= s.token && p.id <= s.serial && max(p.granted, p.queued, p.endedAt) <= s.clock,
 		"a place is in no space, or has a token, serial or time from the future")
 	c.require(p.until == 0 || p.until > s.clock && p.until <= s.clock.Add(MaxTTL), "a place ends at an impossible time")
 	if p.ended != NotEnded {

@@ -51,7 +51,7 @@ func TestLease_RevokedAfterForcedGrant_SaysWhyOfRevocation(t *testing.T) {
 		r.want(r.do(force(names[0], r.held(r.do(acquire(names[0], "s"))).Token, because("first"))), OK)
 		r.held(r.do(acquire(names[1], "s")))
 		r.later(time.Second)
-		r.want(r.do(with(onLease(OpRevokeLease, "s"), []option{because("second")})), OK)
+		r.want(r.do(with(onLease(OpRevokeLease, "s"), []option{forcibly, because("second")})), OK)
 		if got := r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded); got.Reason != Forced || got.Why != "second" {
 			t.Errorf("%v: %v %q", names, got.Reason, got.Why)
 		}

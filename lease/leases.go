@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// revokeLease ends a lease and releases all its places. With a reason it is a forced release of all
+// revokeLease ends a lease and releases all its places. With c.Force it is a forced release of all
 // names that the lease holds.
 func (s *commands) revokeLease(c *Command) Result {
 	r, alive := s.lease(c.Lease)
@@ -16,7 +16,7 @@ func (s *commands) revokeLease(c *Command) Result {
 		return s.over(&r.end)
 	}
 	reason := Released
-	if c.Why != "" {
+	if c.Force {
 		reason = Forced
 	}
 	s.endLease(r, reason, c.Why)
@@ -121,21 +121,28 @@ func (s *commands) tellCaller(r *record, p *place) {
 
 // keepAlive renews the leases that a sidecar keeps for its clients, and returns the state of each.
 // It does not renew leases that callers renew themselves. Of an explicit lease it renews only the
-// place of a request that waits for a lock. With Hold, the sidecar begins to keep what the leases hold.
+// place of a request that waits for a lock.
 func (s *commands) keepAlive(c *Command) Result {
 	list := make([]Kept, len(c.Renewals))
 	for i := range c.Renewals {
-		if c.Hold {
-			s.resume(c, &c.Renewals[i])
-		}
 		list[i] = s.keepOne(&c.Renewals[i])
 	}
 	return Result{Kept: list}
 }
 
-// resume attaches an attempt to a place that its lease holds, as a repeated acquire does: the client
-// has lost the connection to the sidecar that kept the lease.
-func (s *commands) resume(c *Command, k *Renewal) {
+// resume moves holds to the command's sidecar after their clients lost the connection to the previous
+// one. It returns the same results as keepAlive.
+func (s *commands) resume(c *Command) Result {
+	list := make([]Kept, len(c.Renewals))
+	for i := range c.Renewals {
+		s.reattach(c, &c.Renewals[i])
+		list[i] = s.keepOne(&c.Renewals[i])
+	}
+	return Result{Kept: list}
+}
+
+// reattach attaches an attempt to a place that its lease holds, as a repeated acquire does.
+func (s *commands) reattach(c *Command, k *Renewal) {
 	r, alive := s.lease(k.Lease)
 	if !alive || r.explicit {
 		return

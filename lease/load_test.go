@@ -37,7 +37,7 @@ const (
 func newLoad() *load {
 	l := &load{s: New(), random: rand.NewChaCha8([32]byte{1}), clients: make([]loadClient, loadClients)}
 	settings := DefaultSettings()
-	commands := []Command{{Op: OpConfigure, Settings: &settings, Token: 1_700_000_000_000_000}}
+	commands := []Command{{Op: OpConfigure, Settings: &settings, MinToken: 1_700_000_000_000_000}}
 	for i := range l.seq {
 		commands = append(commands, Command{Op: OpOpenSession, Node: fmt.Sprint("sidecar-", i)})
 	}

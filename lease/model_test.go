@@ -106,7 +106,7 @@ func newGame(t *rapid.T) *game {
 	settings.MaxWaiters, settings.MaxLeases, settings.MaxFree = 3, 6, 2
 	settings.MaxRecent = uint64(rapid.IntRange(4, 9).Draw(t, "most recent leases"))
 	g := &game{t: t, s: New(), other: New(), twin: newTwin(settings), last: firstToken, style: newStyle(t)}
-	boot := Entry{Term: 1, Commands: []Command{{Op: OpConfigure, Token: firstToken, Settings: &settings}}}
+	boot := Entry{Term: 1, Commands: []Command{{Op: OpConfigure, MinToken: firstToken, Settings: &settings}}}
 	g.index++
 	g.s.Apply(g.index, 1, boot)
 	g.other.Apply(g.index, 1, boot)
@@ -384,12 +384,14 @@ func (g *game) fresh() Command {
 		return c
 	case OpRenewLease, OpRevokeLease:
 		if c.Op == OpRevokeLease && g.chance("forced", 3) {
-			c.Why = "why"
+			c.Force, c.Why = true, "why"
 		}
 		return c
 	case OpKeepAlive:
 		c.Lease, c.Renewals = "", []Renewal{g.renewal(), g.renewal()}
-		c.Hold = rapid.Bool().Draw(g.t, "resumes")
+		if rapid.Bool().Draw(g.t, "resumes") {
+			c.Op = OpResume
+		}
 		return c
 	}
 	if len(g.twin.places) > 0 && !g.chance("stranger", 4) && (c.Op != OpAcquire || g.chance("again", 3)) {
@@ -456,7 +458,7 @@ func (g *game) fresh() Command {
 func (g *game) store(k nameKey) Command {
 	c := Command{Op: OpStore, Name: k.name, Token: g.someToken(k, "")}
 	if g.chance("version", 2) {
-		c.Version = new(pick(g, "which version", []Token{0, g.twin.values[k.name].version, g.twin.token}))
+		c.IfVersion = new(pick(g, "which version", []Version{0, g.twin.values[k.name].version, Version(g.twin.token)}))
 	}
 	if !g.chance("deletes", 4) {
 		c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"})}
@@ -516,6 +518,8 @@ func compare(got, want *Result) string {
 			}
 		}
 		return ""
+	case got.Version != want.Version:
+		return "version"
 	case want.Code != OK:
 		return ""
 	case want.Token != 0 && got.Token != want.Token:
@@ -524,7 +528,7 @@ func compare(got, want *Result) string {
 		return "created, standing or position"
 	case !slices.Equal(got.Kept, want.Kept):
 		return "kept"
-	case got.Remaining != want.Remaining:
+	case got.Remaining != want.Remaining || got.FreeIn != want.FreeIn:
 		return "remaining"
 	case !slices.Equal(got.Places, want.Places):
 		return "places"

@@ -24,10 +24,10 @@ func (s *view) report(r *record, p *place) Result {
 }
 
 // refusal returns the result for a request that is not granted, with the holders of the name, without
-// their metadata and values. number is the index of the name in the request.
-func (s *view) refusal(k nameKey, number uint64) Result {
+// their metadata and values. nameIndex is the position of the name in the request.
+func (s *view) refusal(k nameKey, nameIndex int) Result {
 	n := s.name(k)
-	result := Result{Code: LockHeld, Number: number, QueueLength: n.waiting,
+	result := Result{Code: LockHeld, NameIndex: nameIndex, QueueLength: n.waiting,
 		Holders: s.shown(s.holdersOf(k, &n), MaxListedHolders)}
 	for i, h := range result.Holders {
 		result.Holders[i].Metadata, result.Holders[i].Value = nil, "" // up to 5 KB for each
@@ -39,14 +39,14 @@ func (s *view) refusal(k nameKey, number uint64) Result {
 }
 
 // blocking returns the first name that has a holder, of those that places wait for, and its index.
-func (s *view) blocking(places []place) (k nameKey, number uint64) {
+func (s *view) blocking(places []place) (k nameKey, nameIndex int) {
 	for i := range places {
-		k, number = places[i].key(), uint64(i)
+		k, nameIndex = places[i].key(), i
 		if s.name(k).holders > 0 {
 			break
 		}
 	}
-	return k, number
+	return k, nameIndex
 }
 
 // elapsed returns the cluster time since t.
@@ -136,6 +136,7 @@ func (s *view) Answer(q Query) Answer {
 		s.answerHistory(q, &answer)
 	case QueryVia:
 		answer.Places = s.takenVia(q.Name)
+	case QueryBarrier:
 	default:
 		answer.Code = InvalidRequest
 	}
@@ -344,6 +345,7 @@ const (
 	QueryLease   QueryKind = 3 // one lease: Lease
 	QueryHistory QueryKind = 4 // history of one name: Info, History and Notable
 	QueryVia     QueryKind = 5 // the places taken through the sidecar Name: Places
+	QueryBarrier QueryKind = 6 // only Index and Now; as a linearizable read it confirms the leader
 )
 
 // Query is a read-only request to the state. It needs no log entry.

@@ -91,7 +91,7 @@ func (s *commands) forceRelease(c *Command) Result {
 		until = 0
 		s.freeWith(&p)
 	}
-	return Result{Owner: p.owner, Token: p.token, Remaining: max(0, until.Sub(s.clock))}
+	return Result{Owner: p.owner, Token: p.token, FreeIn: max(0, until.Sub(s.clock))}
 }
 
 // keptPlace is a place that stays taken although its grant has ended, by a forced release. The ordered
@@ -146,7 +146,7 @@ func (t *tables) keptBy(id ID) (p place, found bool) {
 			return false
 		}
 		q, _ := t.places.Get(next.place)
-		if q.lease == id && cmp.Or(cmp.Compare(q.queued, p.queued), cmp.Compare(q.id, p.id)) > 0 {
+		if q.lease == id && cmp.Or(cmp.Compare(q.endedAt, p.endedAt), cmp.Compare(q.id, p.id)) > 0 {
 			p, found = q, true
 		}
 		return true

@@ -174,7 +174,7 @@ func TestRevocation_WithReason_KeepsLocksUntilDeadline(t *testing.T) {
 	r.do(acquire("a", "s"))
 	r.pass(5 * time.Second)
 	c := onLease(OpRevokeLease, "s")
-	c.Why = "its holder may not know"
+	c.Force, c.Why = true, "its holder may not know"
 	r.want(r.do(c), OK)
 	if got := r.want(r.do(acquire("a", "next")), LockHeld); got.RetryAfter != 10*time.Second {
 		t.Errorf("%+v", got)
@@ -324,8 +324,8 @@ func TestForceRelease_HolderMayWork_KeepsLockUntilDeadline(t *testing.T) {
 	}
 	r, grant := held()
 	for range 2 {
-		if got := r.want(r.do(force("job", grant)), OK); got.Remaining != 15*time.Second {
-			t.Errorf("free in %v", got.Remaining)
+		if got := r.want(r.do(force("job", grant)), OK); got.FreeIn != 15*time.Second {
+			t.Errorf("free in %v", got.FreeIn)
 		}
 		r.want(r.do(acquire("job", "b")), LockHeld)
 	}

@@ -33,7 +33,7 @@ func newRig(t testing.TB, change ...func(*Settings)) *rig {
 	for _, f := range change {
 		f(&settings)
 	}
-	r.apply(Command{Op: OpConfigure, Token: firstToken, Settings: &settings})
+	r.apply(Command{Op: OpConfigure, MinToken: firstToken, Settings: &settings})
 	r.session = r.openSession("n1")
 	return r
 }
@@ -255,6 +255,7 @@ func with(c Command, options []option) Command {
 
 func wait(c *Command)      { c.Wait = true }
 func shared(c *Command)    { c.Limit = 0 }
+func forcibly(c *Command)  { c.Force = true }
 func immediate(c *Command) { c.Immediate = true }
 func election(c *Command)  { c.Space = Elections }
 func chosen(c *Command)    { c.Given |= GivenLease }

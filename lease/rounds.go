@@ -190,7 +190,7 @@ func (s *commands) mayRun(c *Command) (grows uint64, refused Result) {
 	most, all := s.settings.MaxBytes/2/roundsBytes, uint64(s.rounds.Len())
 	switch {
 	case all >= most:
-		return 0, Result{Code: TooManyLeases, Detail: DetailRounds, Number: most}
+		return 0, Result{Code: TooManyLeases, Detail: DetailRounds, Max: most}
 	case uint64(s.roundsOf[c.Account]) >= most-all:
 		return 0, Result{Code: QuotaExceeded, Detail: DetailRoundsOfKey}
 	}

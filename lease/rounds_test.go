@@ -104,7 +104,7 @@ func TestRounds_TooManyLocks_RefusesOnlyNewOnes(t *testing.T) {
 	for i := range most {
 		r.held(job(i, "mon"))
 	}
-	if got := r.want(job(most, "mon"), TooManyLeases); got.Detail != DetailRounds || got.Number != most {
+	if got := r.want(job(most, "mon"), TooManyLeases); got.Detail != DetailRounds || got.Max != most {
 		t.Errorf("%+v", got)
 	}
 	r.held(job(0, "tue"))

@@ -18,7 +18,7 @@ func TestNothingHappensBeforeBootstrap(t *testing.T) {
 		{Op: OpOpenSession, Node: "n1"},
 		with(acquire("db", "a"), []option{from(1)}),
 		{Op: OpConfigure},
-		{Op: OpConfigure, Settings: &Settings{MinTTL: time.Second}, Token: 1 << 53},
+		{Op: OpConfigure, Settings: &Settings{MinTTL: time.Second}, MinToken: 1 << 53},
 		{Op: OpOpenSession, Node: "\x00"},
 	}})
 	want := []Code{OK, NotBootstrapped, OK, InvalidToken, InvalidRequest}

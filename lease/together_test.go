@@ -36,7 +36,7 @@ func TestTogether_WaitEnds_NamesTakenLock(t *testing.T) {
 	r.held(r.do(acquire("b", "other")))
 	r.queued(r.do(acquire("a", "x", more("b", "c"), wait, attempt(1))), 1)
 	for _, c := range []Command{acquire("a", "x", more("b", "c")), endWait("a", "x", 1)} {
-		if got := r.do(c); got.Number != 1 || len(got.Holders) != 1 {
+		if got := r.do(c); got.NameIndex != 1 || len(got.Holders) != 1 {
 			t.Errorf("%+v", got)
 		}
 	}

@@ -26,7 +26,7 @@ func TestTokensRise(t *testing.T) {
 	grant("db", "e")
 	settings := DefaultSettings()
 	for _, floor := range []Token{0, 5, last, last + 100, maxToken + 1} {
-		r.apply(Command{Op: OpConfigure, Token: floor, Settings: &settings})
+		r.apply(Command{Op: OpConfigure, MinToken: floor, Settings: &settings})
 		if floor > last && floor <= maxToken {
 			last = floor
 		}

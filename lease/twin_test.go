@@ -27,7 +27,7 @@ type twin struct {
 // twinValue is the value of a lock.
 type twinValue struct {
 	data    string
-	version Token
+	version Version
 	ends    Token // with this grant
 }
 
@@ -526,7 +526,7 @@ func (w *twin) run(c *Command) Result {
 		return w.force(c, k)
 	case OpRelease:
 		return w.release(c, k)
-	case OpKeepAlive:
+	case OpKeepAlive, OpResume:
 		return w.keepAlive(c)
 	}
 	l := w.lease(c.Lease)
@@ -544,7 +544,7 @@ func (w *twin) run(c *Command) Result {
 		return w.renewAll(l)
 	case OpRevokeLease:
 		reason := Released
-		if c.Why != "" {
+		if c.Force {
 			reason = Forced
 		}
 		w.end(l, reason, c.Why)
@@ -580,8 +580,8 @@ func (w *twin) store(c *Command) Result {
 	switch {
 	case c.Token != 0 && !slices.ContainsFunc(w.places, holds):
 		return Result{Code: StaleToken}
-	case c.Version != nil && *c.Version != v.version:
-		return Result{Code: ValueChanged}
+	case c.IfVersion != nil && *c.IfVersion != v.version:
+		return Result{Code: ValueChanged, Version: v.version}
 	case c.Write == nil:
 		delete(w.values, c.Name)
 		return Result{}
@@ -590,12 +590,12 @@ func (w *twin) store(c *Command) Result {
 		v.ends = 0
 	}
 	w.write(c, v.ends)
-	return Result{Token: w.token}
+	return Result{Version: Version(w.token)}
 }
 
 func (w *twin) write(c *Command, ends Token) {
 	w.token++
-	w.values[c.Name] = twinValue{c.Write.Data, w.token, ends}
+	w.values[c.Name] = twinValue{c.Write.Data, Version(w.token), ends}
 }
 
 func (w *twin) keepAlive(c *Command) (out Result) {
@@ -607,7 +607,7 @@ func (w *twin) keepAlive(c *Command) (out Result) {
 			continue
 		}
 		p := w.place(l, nameKey{k.Space, k.Name})
-		if c.Hold && !l.explicit && p != nil && p.token > 0 && w.bound(p)[0] == p {
+		if c.Op == OpResume && !l.explicit && p != nil && p.token > 0 && w.bound(p)[0] == p {
 			if k.Attempt != 0 && !slices.Contains(p.attempts, k.Attempt) {
 				p.attempts = append(p.attempts, k.Attempt)
 			}
@@ -1009,14 +1009,14 @@ func (w *twin) force(c *Command, k nameKey) Result {
 				w.dropAll(p)
 				return Result{Token: p.token}
 			}
-			return Result{Token: p.token, Remaining: p.until.Sub(w.clock)}
+			return Result{Token: p.token, FreeIn: p.until.Sub(w.clock)}
 		}
 		l := w.lease(p.lease)
 		until := p.end(l)
 		if c.Immediate {
 			until = 0
 		}
-		out := Result{Token: p.token, Remaining: max(0, until.Sub(w.clock))}
+		out := Result{Token: p.token, FreeIn: max(0, until.Sub(w.clock))}
 		all := w.bound(p)
 		for _, q := range all {
 			w.vacate(q, Forced, c.Why, until)

@@ -20,7 +20,7 @@ type Write struct {
 type stored struct {
 	data    string
 	flags   uint64
-	version Token // greater than that of each earlier write of any value, also after a recovery
+	version Version // greater than that of each earlier write of any value, also after a recovery
 	index   uint64
 	wall    int64
 	ends    Token  // the grant with which the value ends; 0: it stays
@@ -49,8 +49,8 @@ func (s *commands) store(c *Command) Result {
 			return Result{Code: StaleToken, Param: "token"}
 		}
 	}
-	if c.Version != nil && *c.Version != before.version {
-		return Result{Code: ValueChanged, Param: "version", Token: before.version}
+	if c.IfVersion != nil && *c.IfVersion != before.version {
+		return Result{Code: ValueChanged, Param: "version", Version: before.version}
 	}
 	if c.Write == nil {
 		if found {
@@ -65,7 +65,7 @@ func (s *commands) store(c *Command) Result {
 		return refused
 	}
 	s.write(c, &by, before.ends)
-	return Result{Token: s.token}
+	return Result{Version: Version(s.token)}
 }
 
 // acquireAndStore acquires a lock, and then writes its value if the command has one.
@@ -119,10 +119,10 @@ func (s *commands) mayStore(c *Command, ends bool) Result {
 	case size <= replaced && (next.ofLock() || before.account == c.Account):
 	case next.ofLock():
 		if s.used.bytes+uint64(size-replaced) > s.settings.MaxBytes {
-			return Result{Code: TooManyLeases, Detail: DetailBytes, Number: s.settings.MaxBytes}
+			return Result{Code: TooManyLeases, Detail: DetailBytes, Max: s.settings.MaxBytes}
 		}
 	case size > most-all:
-		return Result{Code: ValuesFull, Number: uint64(most)}
+		return Result{Code: ValuesFull, Max: uint64(most)}
 	case c.Account != "" && mine+size > most-all:
 		return Result{Code: ValuesFull, Detail: DetailValuesOfKey} // waiting does not help, unlike for leases
 	}
@@ -133,7 +133,7 @@ func (s *commands) mayStore(c *Command, ends bool) Result {
 func (s *admission) write(c *Command, by *place, ends Token) {
 	s.dropValue(c.Name)
 	s.token++
-	v := stored{data: c.Write.Data, flags: c.Write.Flags, version: s.token, index: s.index, wall: s.wall, ends: ends,
+	v := stored{data: c.Write.Data, flags: c.Write.Flags, version: Version(s.token), index: s.index, wall: s.wall, ends: ends,
 		account: c.Account}
 	s.stored.Set(c.Name, v)
 	s.used.countValue(c.Name, &v, s.storedOf, +1)
@@ -190,7 +190,7 @@ type StoredValue struct {
 	Data    string // only if the query asks for values
 	Size    int    // bytes of Data
 	Flags   uint64
-	Version Token
+	Version Version
 	Wall    int64 // of the last write, in Unix microseconds
 }
 

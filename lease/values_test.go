@@ -15,7 +15,7 @@ func erase(name string, options ...option) Command {
 	return with(Command{Op: OpStore, Name: name}, options)
 }
 
-func version(v Token) option { return func(c *Command) { c.Version = &v } }
+func version(v Version) option { return func(c *Command) { c.IfVersion = &v } }
 
 func writes(data string, ends bool) option {
 	return func(c *Command) { c.Write = &Write{Data: data, Ends: ends} }
@@ -75,18 +75,18 @@ func TestStore_Leader_Writes(t *testing.T) {
 func TestStore_Version_DecidesBetweenWriters(t *testing.T) {
 	r := newRig(t)
 	r.want(r.do(store("a", "1", version(7))), ValueChanged)
-	first := r.want(r.do(store("a", "1", version(0))), OK).Token
-	if got := r.want(r.do(store("a", "2", version(0))), ValueChanged); got.Token != first {
-		t.Errorf("the present version is %d, not %d", got.Token, first)
+	first := r.want(r.do(store("a", "1", version(0))), OK).Version
+	if got := r.want(r.do(store("a", "2", version(0))), ValueChanged); got.Version != first {
+		t.Errorf("the present version is %d, not %d", got.Version, first)
 	}
 	both := r.together(store("a", "2", version(first)), store("a", "3", version(first)))
 	r.want(both[0], OK)
 	r.want(both[1], ValueChanged)
 	r.wantValue("a", "2")
 	r.want(r.do(erase("a", version(first))), ValueChanged)
-	r.want(r.do(erase("a", version(both[0].Token))), OK)
+	r.want(r.do(erase("a", version(both[0].Version))), OK)
 	r.want(r.do(erase("a")), OK) // again
-	if again := r.want(r.do(store("a", "1")), OK).Token; again <= both[0].Token {
+	if again := r.want(r.do(store("a", "1")), OK).Version; again <= both[0].Version {
 		t.Errorf("version %d comes back after a deletion", again)
 	}
 }
@@ -136,7 +136,7 @@ func TestStore_NoRoom_LocksAreGranted(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		r.want(r.do(store(name, data)), OK)
 	}
-	if got := r.want(r.do(store("d", data)), ValuesFull); got.Number != 100_000 {
+	if got := r.want(r.do(store("d", data)), ValuesFull); got.Max != 100_000 {
 		t.Errorf("%+v", got)
 	}
 	r.want(r.do(acquire("d", "x", writes(data, true))), ValuesFull)

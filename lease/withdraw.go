@@ -98,9 +98,9 @@ func (s *commands) endWait(c *Command) Result {
 		s.places.Set(p.id, p)
 		return Result{Lease: r.id, Standing: Waiting}
 	}
-	k, number := s.blocking(s.boundTo(&p))
+	k, nameIndex := s.blocking(s.boundTo(&p))
 	s.giveUp(r, p, WaitOver)
-	refused = s.refusal(k, number)
+	refused = s.refusal(k, nameIndex)
 	refused.Code = WaitTimeout
 	return refused
 }

@@ -49,7 +49,7 @@ func (n *Node) awaitPosition(ctx context.Context, id EventID) error {
 	if !n.feed.Head().Before(id) {
 		return nil
 	}
-	a, _, err := n.Query(ctx, lease.Query{Kind: lease.QueryLease}, Linearizable)
+	a, _, err := n.Query(ctx, lease.Query{Kind: lease.QueryBarrier}, Linearizable)
 	if err != nil || (EventID{Index: a.Index + 1}).Before(id) {
 		return err
 	}

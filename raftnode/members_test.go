@@ -114,7 +114,7 @@ func TestEverySidecarHasARoleAndAllCanDoTheSame(t *testing.T) {
 		if second := <-got; second.Token <= out.Token || second.Standing != lease.Holding {
 			t.Errorf("%+v after %d", second, out.Token)
 		}
-		if _, _, err := agent.up().Query(within(time.Second), lease.Query{Kind: lease.QueryLease}, Local); err == nil ||
+		if _, _, err := agent.up().Query(within(time.Second), lease.Query{Kind: lease.QueryBarrier}, Local); err == nil ||
 			!strings.Contains(err.Error(), "agent") {
 			t.Errorf("a local read of an agent: %v", err)
 		}

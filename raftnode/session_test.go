@@ -19,7 +19,7 @@ func TestDelayedDuplicateHasNoEffect(t *testing.T) {
 					return group.Propose(group.Cluster(), p, replica.RankOf(&c))
 				})
 			}
-			session, err := propose(lease.Command{Op: lease.OpOpenSession, Node: "test", Attempt: uint64(i + 1)})
+			session, err := propose(lease.Command{Op: lease.OpOpenSession, Node: "test", Nonce: uint64(i + 1)})
 			if err != nil || session.Code != lease.OK {
 				t.Fatalf("%+v %v", session, err)
 			}

@@ -125,7 +125,7 @@ func TestDestroySession_HeldLocks_CloseInOneCommand(t *testing.T) {
 	for _, held := range [][]string{nil, {"a", "b"}} {
 		s := withSession(held...)
 		_, err := DestroySession(s.call("PUT", ""))
-		if err != nil || len(s.commands) != 1 || s.commands[0].Op != lease.OpRevokeLease || s.commands[0].Why == "" {
+		if err != nil || len(s.commands) != 1 || s.commands[0].Op != lease.OpRevokeLease || !s.commands[0].Force {
 			t.Errorf("%+v, %v", s.commands, err)
 		}
 	}

@@ -33,7 +33,7 @@ type group struct {
 func newGroup(t *testing.T) *group {
 	g := &group{t: t, began: time.Now(), names: map[string]string{}, state: lease.New()}
 	settings := lease.DefaultSettings()
-	g.apply(lease.Command{Op: lease.OpConfigure, Token: 1000, Settings: &settings})
+	g.apply(lease.Command{Op: lease.OpConfigure, MinToken: 1000, Settings: &settings})
 	return g
 }
 

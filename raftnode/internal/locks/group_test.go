@@ -44,7 +44,7 @@ func (g *memoryGroup) reset(cluster string) {
 	g.cluster = cluster
 	settings := lease.DefaultSettings()
 	g.state = lease.New()
-	g.apply(&lease.Command{Op: lease.OpConfigure, Settings: &settings, Token: 1})
+	g.apply(&lease.Command{Op: lease.OpConfigure, Settings: &settings, MinToken: 1})
 }
 
 func (g *memoryGroup) apply(c *lease.Command) lease.Result {

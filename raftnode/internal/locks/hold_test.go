@@ -147,7 +147,7 @@ func newElsewhere(t *testing.T, g *memoryGroup) *elsewhere {
 }
 
 func (e *elsewhere) open() {
-	e.session = e.g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar", Attempt: e.seq + 1000}).Session
+	e.session = e.g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar", Nonce: e.seq + 1000}).Session
 }
 
 func (e *elsewhere) do(c lease.Command, want lease.Code) lease.Result {

@@ -48,7 +48,7 @@ func TestLateAnswerDoesNotBringALeadBack(t *testing.T) {
 func TestLeadsOutliveAnOlderState(t *testing.T) {
 	const now, later = time.Second, time.Hour
 	g := newMemoryGroup()
-	session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "n", Attempt: 1}).Session
+	session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "n", Nonce: 1}).Session
 	apply := func(c lease.Command) lease.Result {
 		t.Helper()
 		c.Session, c.Seq = session, g.state.Index()

@@ -55,7 +55,7 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 
 // Confirm returns nil if a Raft leader can be reached and a majority of voters confirms it now.
 func (s *Service) Confirm(ctx context.Context) error {
-	_, _, err := s.Query(ctx, lease.Query{Kind: lease.QueryLease}, Linearizable)
+	_, _, err := s.Query(ctx, lease.Query{Kind: lease.QueryBarrier}, Linearizable)
 	return err
 }
 

@@ -12,7 +12,7 @@ import (
 // is called for each, as for StartHold.
 func (s *Service) Resume(ctx context.Context, list []lease.Command, changed func(i int),
 	done func(i int, h *Hold, out Outcome, err error)) {
-	sub := submission{command: lease.Command{Op: lease.OpKeepAlive, Hold: true}, retryOverload: true}
+	sub := submission{command: lease.Command{Op: lease.OpResume}, retryOverload: true}
 	for i := range list {
 		c := &list[i]
 		s.markAttempt(c)

@@ -98,7 +98,7 @@ func TestLeads_ResignedElsewhere_IsNo(t *testing.T) {
 		if _, _, leads := s.Leads("e"); !leads || g.watches != 1 {
 			t.Fatalf("leads: %v, watches: %d", leads, g.watches)
 		}
-		session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar", Attempt: 7}).Session
+		session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar", Nonce: 7}).Session
 		resign := release(c)
 		resign.Identity = lease.Identity{Session: session, Seq: 1, Low: 1}
 		g.apply(&resign)
@@ -153,7 +153,7 @@ func TestDo_GroupReplacedWhileSessionOpens_OpensAnother(t *testing.T) {
 			g.answering = nil
 			g.reset("second")
 			other.Identity = lease.Identity{Session: g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar",
-				Attempt: 1}).Session, Seq: 1, Low: 1}
+				Nonce: 1}).Session, Seq: 1, Low: 1}
 			if res := g.apply(&other); res.Standing != lease.Holding {
 				t.Errorf("%+v", res)
 			}

@@ -201,7 +201,7 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 		s.session.nonce = rand.Uint64()
 	}
 	res, err := t.run(ctx, cluster, &lease.Command{Op: lease.OpOpenSession, Node: s.cfg.Name,
-		Attempt: s.session.nonce})
+		Nonce: s.session.nonce})
 	if err != nil {
 		var made *replica.Error
 		if errors.As(err, &made) && made.Code == replica.OutcomeUnknown {
@@ -264,9 +264,9 @@ func (s *Service) validFor(until time.Duration) time.Duration { return max(0, un
 
 // safeUntil returns the safe deadline of a lease by the boot clock, or 0 if no lease is alive.
 // remaining is the time that was left when the state machine applied the command, which was after
-// the command had been sent. The result of a forced release has such a time too, but no TTL.
+// the command had been sent.
 func safeUntil(remaining, ttl, sent time.Duration) time.Duration {
-	if remaining <= 0 || ttl == 0 {
+	if remaining <= 0 {
 		return 0
 	}
 	return sent + remaining - margin(ttl)

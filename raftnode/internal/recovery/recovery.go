@@ -236,7 +236,7 @@ func (r *recoveryEntries) prepare(p *Log) error {
 // tokenEntry returns the entry that raises tokens. It does not advance cluster time.
 func (r *recoveryEntries) tokenEntry(term uint64) lease.Entry {
 	return lease.Entry{Term: term, Wall: r.now.UnixMicro(),
-		Commands: []lease.Command{{Op: lease.OpConfigure, Token: r.floor}}}
+		Commands: []lease.Command{{Op: lease.OpConfigure, MinToken: r.floor}}}
 }
 
 func (r *recoveryEntries) entries(term, index uint64) []*raft.Log {

@@ -23,7 +23,7 @@ func TestWatch_NameForgotten_IsOutdated(t *testing.T) {
 		}
 		return results[0]
 	}
-	apply(lease.Command{Op: lease.OpConfigure, Settings: &settings, Token: 1})
+	apply(lease.Command{Op: lease.OpConfigure, Settings: &settings, MinToken: 1})
 	session = apply(lease.Command{Op: lease.OpOpenSession, Node: "n"}).Session
 
 	known := Watch{Key: Key{Space: lease.Locks, Name: "a"}}

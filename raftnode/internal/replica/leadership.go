@@ -78,8 +78,8 @@ func (l *Leadership) prepare(ctx context.Context, settings lease.Settings, level
 		return err
 	}
 	entry := lease.Entry{Term: l.Term, Now: l.now(), Wall: wall.UnixMicro(), Commands: []lease.Command{
-		{Op: lease.OpConfigure, Token: lease.Token(wall.UnixMicro()), Settings: &settings, Level: level,
-			Attempt: rand.Uint64()}}}
+		{Op: lease.OpConfigure, MinToken: lease.Token(wall.UnixMicro()), Settings: &settings, Level: level,
+			Salt: rand.Uint64()}}}
 	future := l.raft.Apply(lease.AppendEntry(nil, &entry), enqueueTimeout)
 	if err := wait(ctx, failOnShutdown(future, l.closed)); err != nil {
 		return fmt.Errorf("write the group's settings: %w", err)

@@ -14,7 +14,7 @@ func TestReplicaThatCannotApplyAnEntryAppliesNothingMore(t *testing.T) {
 	settings := lease.DefaultSettings()
 	entry := func(index uint64, now lease.Time) *raft.Log {
 		e := lease.Entry{Term: 1, Now: now, Commands: []lease.Command{
-			{Op: lease.OpConfigure, Settings: &settings, Token: lease.Token(index)}}}
+			{Op: lease.OpConfigure, Settings: &settings, MinToken: lease.Token(index)}}}
 		return &raft.Log{Index: index, Term: 1, Data: lease.AppendEntry(nil, &e)}
 	}
 	if _, ok := m.Apply(entry(1, 0)).([]lease.Result); !ok {

@@ -37,10 +37,10 @@ func TestFullQueueStillTakesRenewalsAndReleases(t *testing.T) {
 }
 
 func TestWhatKeepsOrFreesALeaseIsVital(t *testing.T) {
-	vitals := map[lease.Op]bool{lease.OpRenew: true, lease.OpRenewLease: true, lease.OpKeepAlive: true,
+	vitals := map[lease.Op]bool{lease.OpRenew: true, lease.OpRenewLease: true, lease.OpKeepAlive: true, lease.OpResume: true,
 		lease.OpRelease:     true,
 		lease.OpRevokeLease: true, lease.OpEndWait: true, lease.OpDisconnect: true, lease.OpDetach: true, lease.OpOpenSession: true}
-	for op := lease.OpOpenSession; op <= lease.OpKeepAlive; op++ {
+	for op := lease.OpOpenSession; op <= lease.OpResume; op++ {
 		if HasPriority(op) != vitals[op] {
 			t.Errorf("operation %d: vital %v", op, HasPriority(op))
 		}
