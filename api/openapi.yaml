@@ -989,17 +989,19 @@ paths:
         '403': {$ref: '#/components/responses/ConsulRefused'}
         '413': {$ref: '#/components/responses/ConsulTooLarge'}
         '500': {$ref: '#/components/responses/ConsulFailed'}
+        '503': {$ref: '#/components/responses/ConsulUnconfirmed'}
   /v1/kv/{key}:
     parameters: [{name: key, in: path, required: true, description: 'The name of a lock, with / for :. No other colon.', schema: {type: string}}]
     get:
       operationId: consul_key_get
       summary: 'Consul: the value of a lock, and who holds it; or all with a prefix'
       description: >-
-        404 if there is neither a value nor a session that holds it, or if nobody can tell who holds it. Other parameters of Consul are ignored.
+        404 if the key has neither a value nor a session. A `dc` other than the cluster's name (`dc1` if it has none) is rejected, and so is
+        a namespace or partition other than `default`. Other parameters of Consul are ignored.
       parameters:
         - {name: index, in: query, description: 'Answer when X-Consul-Index is another.', schema: {type: integer, minimum: 0}}
         - {name: wait, in: query, description: 'Or after so long, at most 10m.', schema: {type: string, default: 5m}}
-        - {name: recurse, in: query, description: 'All keys that begin with this one and have a value.', schema: {type: string}}
+        - {name: recurse, in: query, description: 'All keys that begin with this one.', schema: {type: string}}
         - {name: keys, in: query, description: 'Only the names of these keys.', schema: {type: string}}
         - {name: separator, in: query, description: 'With keys: each name only up to the first separator after the prefix.', schema: {type: string}}
         - {name: raw, in: query, description: 'Only the value.', schema: {type: string}}
@@ -1017,6 +1019,7 @@ paths:
         '404': {$ref: '#/components/responses/ConsulEnded'}
         '413': {$ref: '#/components/responses/ConsulTooLarge'}
         '500': {$ref: '#/components/responses/ConsulFailed'}
+        '503': {$ref: '#/components/responses/ConsulUnconfirmed'}
     put:
       operationId: consul_key_put
       summary: 'Consul: write the value of a lock, acquire or release it'
@@ -1047,7 +1050,7 @@ paths:
         a lock-delay below 1 s. An API key without `admin` must be one that may use that session.
       parameters:
         - {name: cas, in: query, description: 'Only if this is the ModifyIndex.', schema: {type: integer, minimum: 0}}
-        - {name: recurse, in: query, description: 'All keys that begin with this one and have a value.', schema: {type: string}}
+        - {name: recurse, in: query, description: 'All keys that begin with this one.', schema: {type: string}}
       security: [{apiKey: [write]}, {apiKey: [admin]}, {}]
       responses:
         '200':
@@ -1063,9 +1066,21 @@ paths:
   /v1/txn:
     put:
       operationId: consul_transaction
-      summary: 'Consul: refused, for sidelock has no transactions'
+      summary: 'Consul: a transaction of a single set or cas'
+      description: >-
+        The body is a JSON list with one KV operation whose verb is `set` or `cas`. All other transactions are rejected with 400.
       security: [{apiKey: [write]}, {}]
       responses:
+        '200':
+          description: The key was written. The result has its new indexes.
+          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          content:
+            application/json: {schema: {type: object, required: [Results, Errors]}}
+        '409':
+          description: The index of a `cas` is stale, and nothing was written.
+          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          content:
+            application/json: {schema: {type: object, required: [Results, Errors]}}
         '400': {$ref: '#/components/responses/ConsulInvalid'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
         '403': {$ref: '#/components/responses/ConsulRefused'}
@@ -1077,6 +1092,22 @@ paths:
       summary: 'Consul: refused, for sidelock registers no services'
       security: [{apiKey: [write]}, {}]
       responses:
+        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
+        '403': {$ref: '#/components/responses/ConsulRefused'}
+        '413': {$ref: '#/components/responses/ConsulTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulFailed'}
+  /v1/status/leader:
+    get:
+      operationId: consul_leader
+      summary: 'Consul: the address of the Raft leader'
+      security: [{apiKey: [read]}, {}]
+      responses:
+        '200':
+          description: The leader's peer address, or an empty string if none is known.
+          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          content:
+            application/json: {schema: {type: string}}
         '400': {$ref: '#/components/responses/ConsulInvalid'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
         '403': {$ref: '#/components/responses/ConsulRefused'}
@@ -1679,6 +1710,9 @@ components:
     ConsulFailed:
       description: The session has ended or cannot be made, or the group cannot answer now. Consul clients repeat a request after this status alone.
       content: {text/plain: {schema: {type: string}}}
+    ConsulUnconfirmed:
+      description: No quorum confirmed the read in time. Consul clients do not retry it, so a holder treats its lock as lost.
+      content: {text/plain: {schema: {type: string}}}
     ConsulUnauthenticated:
       description: The API key is missing, or not known here.
       headers: {WWW-Authenticate: {$ref: '#/components/headers/Challenge'}}
@@ -2195,7 +2229,7 @@ components:
         value: {type: string, description: 'Text of up to 32 KiB. Give this or `value_base64`.'}
         value_base64: {type: string, contentEncoding: base64, description: Any bytes.}
         token: {$ref: '#/components/schemas/Token', description: 'Only while the grant with this fencing token holds the lock.'}
-        version: {$ref: '#/components/schemas/Version', description: 'Only if the value has this version; 0: only if there is none.'}
+        version: {$ref: '#/components/schemas/Version', description: 'Only if the value has this version; 0: only if there is none. With `token`, after a deletion during that grant, it must be the version of the deletion.'}
     DeleteValue:
       type: object
       additionalProperties: false
@@ -2234,6 +2268,7 @@ components:
       properties:
         name: {$ref: '#/components/schemas/Name'}
         state: {const: deleted}
+        version: {$ref: '#/components/schemas/Version', description: 'Only with `token`: the version that the next conditional write under this grant must name.'}
 
     Candidacy:
       type: object
@@ -2496,4 +2531,5 @@ components:
         reason: {$ref: '#/components/schemas/EndReason', description: Why the lease ended.}
         ended_ago_ms: {$ref: '#/components/schemas/Milliseconds'}
         why: {type: string, description: The reason given with a forced release.}
-        version: {$ref: '#/components/schemas/Version', description: 'That the value has now, if it was not the one that the request names. Omitted if there is no value.'}
+        version: {$ref: '#/components/schemas/Version', description: 'That the value has now, if it was not the one that the request names. Omitted if there is no value, unless `deleted` is set.'}
+        deleted: {type: boolean, description: 'The value was deleted during the grant of the `token`. `version` is that of the deletion, and the write must name it.'}

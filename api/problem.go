@@ -20,6 +20,8 @@ type Problem struct {
 	EndedAgo    *Milliseconds `json:"ended_ago_ms,omitzero"`
 	Why         string        `json:"why,omitzero"`     // the reason given with a forced release
 	Version     uint64        `json:"version,omitzero"` // of the value that has changed; 0: there is none
+	// Deleted reports that the value was deleted during the caller's grant. Version is then that of the deletion.
+	Deleted bool `json:"deleted,omitzero"`
 }
 
 // The error codes. openapi.yaml lists the HTTP status of each code.

@@ -46,4 +46,6 @@ type ValueStored struct {
 type ValueDeleted struct {
 	Name  string `json:"name"`
 	State string `json:"state"` // deleted
+	// Version is set if the request had a token. The next conditional write under that grant must name it.
+	Version uint64 `json:"version,omitzero"`
 }

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -33,7 +34,7 @@ func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 	node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
 		grant := consul.Grant{Session: consulSession, Closed: consul.MinClosed}
 		holder := lease.Holder{Token: 17, Value: grant.Encode(), ExpiresIn: time.Minute}
-		in := lease.Info{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, Stored: &lease.StoredValue{Data: "me"}}
+		in := lease.Info{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, Stored: &lease.StoredValue{Data: "me", CreateIndex: 700}}
 		if q.Kind == lease.QueryNames {
 			return lease.Answer{Valued: 900, Infos: []lease.Info{in, {Name: "app:next", Index: 800, Stored: in.Stored}}}, raftnode.ReadInfo{}, nil
 		}
@@ -41,12 +42,12 @@ func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Clock: new(handClock)}).Handler()
 	const entry = `{"LockIndex":17,"Key":"app/lock","Flags":0,"Value":"bWU=","Session":"` + consulSession +
-		`","CreateIndex":900,"ModifyIndex":900}`
+		`","CreateIndex":700,"ModifyIndex":900}`
 	for path, want := range map[string]string{
 		"app/lock":     "[" + entry + "]\n",
 		"app/lock?raw": "me",
 		"app?keys":     `["app/lock","app/next"]` + "\n",
-		"app/?recurse": "[" + entry + `,{"LockIndex":0,"Key":"app/next","Flags":0,"Value":"bWU=","CreateIndex":800,"ModifyIndex":800}]` + "\n",
+		"app/?recurse": "[" + entry + `,{"LockIndex":0,"Key":"app/next","Flags":0,"Value":"bWU=","CreateIndex":700,"ModifyIndex":800}]` + "\n",
 	} {
 		resp := ask(t, h, formRequest("GET", "/v1/kv/"+path, ""))
 		body, _ := io.ReadAll(resp.Body)
@@ -55,3 +56,37 @@ func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 		}
 	}
 }
+
+func TestConsul_StatusCodes_MatchDescription(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode()
+		node.query = func(ctx context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+			if q.Name == "cut-off" {
+				<-ctx.Done()
+				return lease.Answer{}, raftnode.ReadInfo{}, &raftnode.Error{Code: raftnode.NoLeader}
+			}
+			return lease.Answer{Info: new(lease.Info)}, raftnode.ReadInfo{}, nil
+		}
+		h := httpapi.New(httpapi.Config{Node: node, Clock: bubbleClock{time.Now()}}).Handler()
+		for _, c := range []struct {
+			method, path, body string
+			want               int
+		}{
+			{"GET", "/v1/status/leader", "", http.StatusOK},
+			{"GET", "/v1/kv/cut-off", "", http.StatusServiceUnavailable},
+			{"PUT", "/v1/kv/a?dc=elsewhere", "", http.StatusBadRequest},
+			{"PUT", "/v1/txn", `[{"KV": {"Verb": "set", "Key": "a"}}]`, http.StatusOK},
+			{"PUT", "/v1/txn", `[{"KV": {"Verb": "cas", "Key": "a", "Index": 7}}]`, http.StatusConflict},
+		} {
+			if resp := ask(t, h, formRequest(c.method, c.path, c.body)); resp.StatusCode != c.want {
+				t.Errorf("%s %s: status %d, want %d", c.method, c.path, resp.StatusCode, c.want)
+			}
+		}
+	})
+}
+
+// bubbleClock follows the fake time of a synctest bubble.
+type bubbleClock struct{ began time.Time }
+
+func (c bubbleClock) Steady() time.Duration { return time.Since(c.began) }
+func (c bubbleClock) Boot() time.Duration   { return time.Since(c.began) }

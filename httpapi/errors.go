@@ -102,6 +102,8 @@ type problem struct {
 	names  []string      // of the request, if it has several
 	reason string        // for lease_ended without a result: why the lease ended
 	why    string        // with reason
+
+	consulStatus int // overrides the status in Consul's API; 0 keeps the default
 }
 
 func (p *problem) document(c class) *api.Problem {
@@ -123,7 +125,7 @@ func (p *problem) document(c class) *api.Problem {
 	case lease.StaleToken:
 		out.Holders = convert(r.Holders, holderSummary)
 	case lease.ValueChanged:
-		out.Version = uint64(r.Version)
+		out.Version, out.Deleted = uint64(r.Version), r.Detail == lease.DetailValueDeleted
 	case lease.LeaseEnded:
 		if r.Reason != lease.NotEnded {
 			out.Reason, out.EndedAgo = r.Reason.String(), new(millis(r.EndedAgo))
@@ -188,6 +190,9 @@ func (p *problem) cause() string {
 	case lease.DetailRounds:
 		return fmt.Sprintf("the group remembers the rounds of %d locks for 400 days each, and has no room for another lock: "+
 			"use one lock for all rounds of a job", r.Max)
+	case lease.DetailValueDeleted:
+		return fmt.Sprintf("the value was deleted during this grant, so this write was rejected as a possible "+
+			"delayed duplicate; to write a new value, pass version=%d", r.Version)
 	case lease.DetailValuesOfKey:
 		return "the values of this API key take as much room as is left for those of all others: " +
 			"delete some that nobody needs"

@@ -379,7 +379,7 @@ func past(p *lease.Event) api.Past {
 	at := time.UnixMicro(p.Wall)
 	out := api.Past{
 		Event: p.Kind.String(), Owner: p.Owner, Token: uint64(p.Token), At: at, ViaNode: p.Via, Why: p.Why,
-		// By the wall clock of this sidecar: cluster time stands still while nothing is held.
+		// By the wall clock of this sidecar: cluster time stands still without a Raft leader.
 		Ago:       millis(time.Since(at)),
 		ValueInfo: valueInfo(p.Version, p.Size),
 	}

@@ -14,7 +14,7 @@ func (s *State) Apply(index, term uint64, e Entry) ([]Result, []Event) {
 		return nil, nil
 	}
 	s.events = make([]Event, 0, s.expected)
-	if e.Wall > s.wall {
+	if e.Wall != 0 { // may go back: one leader with a wrong clock must not affect later timestamps
 		s.wall = e.Wall
 	}
 	s.advance(e.Now)

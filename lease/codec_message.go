@@ -105,11 +105,14 @@ func (c *codec) command(m *Command) {
 	flag(&m.Unused)
 	value(m.Node != "", func() { text(c, &m.Node) })
 	value(m.Settings != nil, func() { pointer(c, &m.Settings, c.settings) })
-	value(len(m.More) > 0, func() { list(c, &m.More, func(name *string) { text(c, name) }) })
+	value(len(m.More) > 0, func() { c.names(&m.More) })
 	value(m.Exit != nil, func() { pointer(c, &m.Exit, func(code *uint8) { octet(c, code) }) })
 	value(m.IfVersion != nil, func() { pointer(c, &m.IfVersion, func(v *Version) { number(c, v) }) })
 	value(m.Write != nil, func() { pointer(c, &m.Write, c.write) })
+	value(m.IfIndex != nil, func() { pointer(c, &m.IfIndex, func(index *uint64) { number(c, index) }) })
 	flag(&m.Force)
+	flag(&m.DeleteValue)
+	flag(&m.Reclaim)
 	value(m.Nonce != 0, func() { number(c, &m.Nonce) })
 	value(m.MinToken != 0, func() { number(c, &m.MinToken) })
 	value(m.Salt != 0, func() { number(c, &m.Salt) })
@@ -121,10 +124,13 @@ func (c *codec) command(m *Command) {
 	}
 }
 
+func (c *codec) names(v *[]string) { list(c, v, func(name *string) { text(c, name) }) }
+
 func (c *codec) write(w *Write) {
 	text(c, &w.Data)
 	number(c, &w.Flags)
 	c.flag(&w.Ends)
+	signed(c, &w.LockDelay)
 	c.added()
 }
 
@@ -139,6 +145,7 @@ func (c *codec) renewals(v *[]Renewal) {
 	list(c, v, func(r *Renewal) {
 		octet(c, &r.Space)
 		text(c, &r.Name)
+		c.names(&r.More)
 		text(c, &r.Lease)
 		number(c, &r.Attempt)
 		c.flag(&r.Hold)
@@ -218,6 +225,7 @@ func (c *codec) result(r *Result) {
 	signed(c, &r.MinTTL)
 	number(c, &r.NameIndex)
 	number(c, &r.Version)
+	number(c, &r.CreateIndex)
 	signed(c, &r.FreeIn)
 	number(c, &r.Session)
 	optional(c, &r.Settings, c.settings)
@@ -230,6 +238,8 @@ func (c *codec) result(r *Result) {
 		number(c, &k.Position)
 		octet(c, &k.Reason)
 		text(c, &k.Why)
+		text(c, &k.Owner)
+		number(c, &k.Limit)
 		c.added()
 	})
 	c.added()
@@ -256,6 +266,7 @@ func (c *codec) holders(v *[]Holder) {
 		signed(c, &h.ExpiresIn)
 		signed(c, &h.LastRenewed)
 		signed(c, &h.GrantedWall)
+		number(c, &h.GrantIndex)
 		text(c, &h.Via)
 		text(c, &h.Value)
 		c.pairs(&h.Metadata)
@@ -276,6 +287,7 @@ func (c *codec) query(q *Query) {
 	c.flag(&q.InUse)
 	c.flag(&q.Rounds)
 	c.flag(&q.Values)
+	c.flag(&q.Tagged)
 	c.added()
 }
 
@@ -310,6 +322,8 @@ func (c *codec) info(in *Info) {
 		number(c, &v.Flags)
 		number(c, &v.Version)
 		signed(c, &v.Wall)
+		number(c, &v.CreateIndex)
+		c.flag(&v.Ends)
 		c.added()
 	})
 	c.added()

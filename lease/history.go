@@ -146,3 +146,20 @@ func (s *records) appendHistory(n *name, e *Event) {
 	s.used.past += uint64(len(c.out)) - uint64(len(before))
 	n.recent = ""
 }
+
+// dropName forgets a name that is not in use, with its history. A lock's value outlives the name, so it
+// inherits the name's index. Otherwise the index would go back, and a blocking query would miss a release.
+func (s *records) dropName(k nameKey) {
+	names := s.space(k.space)
+	n := names.value(k.name, names.Delete(k.name))
+	s.used.count(k.space, &n, -1)
+	archive, _ := s.archives.Delete(n.archive)
+	s.used.past -= uint64(len(archive))
+	if k.space != Locks {
+		return
+	}
+	if v, found := s.stored.Get(k.name); found && v.index < n.index {
+		v.index = n.index
+		s.stored.Set(k.name, v)
+	}
+}

@@ -77,7 +77,7 @@ func (c *checker) all() {
 		c.name = name
 		c.require(v.version != 0 && v.version <= Version(s.token) && v.index <= s.index && len(v.data) <= MaxDataBytes,
 			"a value is too large, or has a version or index from the future")
-		c.require(v.ends == 0 || s.holderWith(nameKey{Locks, name}, v.ends).id != 0,
+		c.require(v.ends == 0 || s.grantWith(name, v.ends).id != 0,
 			"a value should have ended with its grant")
 	}
 	for id, live := range s.sessions.Scan {
@@ -187,6 +187,7 @@ func (c *checker) derived() {
 	same(c, "deadlines", s.deadlines, again.deadlines)
 	same(c, "queues", s.queue.BTreeG, again.queue.BTreeG)
 	same(c, "holders", s.holders.BTreeG, again.holders.BTreeG)
+	same(c, "tagged holders", s.tagged.BTreeG, again.tagged.BTreeG)
 	same(c, "limits", s.limits.BTreeG, again.limits.BTreeG)
 	same(c, "places of ended grants", s.kept, again.kept)
 	same(c, "rounds", s.oldRounds, again.oldRounds)

@@ -131,26 +131,30 @@ func (s *commands) keepAlive(c *Command) Result {
 }
 
 // resume moves holds to the command's sidecar after their clients lost the connection to the previous
-// one. It returns the same results as keepAlive.
+// one. It returns one result per renewal, like keepAlive.
 func (s *commands) resume(c *Command) Result {
 	list := make([]Kept, len(c.Renewals))
 	for i := range c.Renewals {
-		s.reattach(c, &c.Renewals[i])
-		list[i] = s.keepOne(&c.Renewals[i])
+		list[i] = s.resumeOne(c, &c.Renewals[i])
 	}
 	return Result{Kept: list}
 }
 
-// reattach attaches an attempt to a place that its lease holds, as a repeated acquire does.
-func (s *commands) reattach(c *Command, k *Renewal) {
+// resumeOne attaches an attempt to a grant, as a repeated acquire does. The lease must be implicit and
+// hold exactly the names of the renewal, because the result confirms all of them to the client.
+func (s *commands) resumeOne(c *Command, k *Renewal) Kept {
 	r, alive := s.lease(k.Lease)
-	if !alive || r.explicit {
-		return
+	if !alive {
+		return s.keepOne(k)
 	}
 	p, found := s.placeAt(&r, nameKey{k.Space, k.Name})
-	if found && p.standing() == Holding && p.id == r.places.at(0) { // which has the attempts, see acquire.go
-		s.attend(&Command{Identity: c.Identity, Attempt: k.Attempt}, r, p)
+	if !found || r.explicit || p.standing() != Holding || !s.hasOnly(&r, append([]string{k.Name}, k.More...)) {
+		return Kept{Code: LeaseMismatch}
 	}
+	s.attend(&Command{Identity: c.Identity, Attempt: k.Attempt}, r, p)
+	kept := s.keepOne(k)
+	kept.Owner, kept.Limit = p.owner, p.limit
+	return kept
 }
 
 func (s *commands) keepOne(k *Renewal) Kept {

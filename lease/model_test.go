@@ -361,6 +361,11 @@ func (g *game) renewal() Renewal {
 	if l := g.twin.lease(r.Lease); l != nil && len(g.twin.of(l)) > 0 && !g.chance("another name", 4) {
 		p := pick(g, "renewed place", g.twin.of(l))
 		r.Space, r.Name = p.at.space, p.at.name
+		if p.many && !g.chance("one of several names", 4) {
+			for _, q := range g.twin.bound(p)[1:] {
+				r.More = append(r.More, q.at.name)
+			}
+		}
 		r.Attempt = pick(g, "its attempt", append(slices.Clone(g.twin.bound(p)[0].attempts), 0))
 	}
 	return r
@@ -423,6 +428,9 @@ func (g *game) fresh() Command {
 		if !c.Wait && c.Space == Locks && len(c.More) == 0 && g.chance("writes", 2) {
 			c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"}), Ends: g.chance("ends", 2)}
 		}
+		if c.Space == Locks && c.Round == nil && len(c.More) == 0 && g.chance("consul", 3) {
+			c.Value, c.Reclaim = "tag", true
+		}
 		if g.chance("gives parameters", 3) {
 			c.Given = Given(rapid.IntRange(0, 127).Draw(g.t, "given"))
 		}
@@ -437,6 +445,7 @@ func (g *game) fresh() Command {
 		}
 		if c.Op == OpForceRelease {
 			c.Why, c.Immediate = "why", g.chance("immediate", 4)
+			c.DeleteValue = c.Space == Locks && g.chance("deletes value", 4)
 		}
 	case OpEndWait, OpDisconnect, OpDetach:
 		c.Attempt = pick(g, "attempt", tries)
@@ -458,7 +467,7 @@ func (g *game) fresh() Command {
 func (g *game) store(k nameKey) Command {
 	c := Command{Op: OpStore, Name: k.name, Token: g.someToken(k, "")}
 	if g.chance("version", 2) {
-		c.IfVersion = new(pick(g, "which version", []Version{0, g.twin.values[k.name].version, Version(g.twin.token)}))
+		c.IfVersion = new(pick(g, "which version", []Version{0, g.twin.values[k.name].version, g.twin.deleted[k.name], Version(g.twin.token)}))
 	}
 	if !g.chance("deletes", 4) {
 		c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"})}

@@ -3,7 +3,6 @@ package lease
 import (
 	"cmp"
 	"iter"
-	"strings"
 	"time"
 )
 
@@ -122,6 +121,22 @@ func (s *view) NextDeadline() (Time, bool) {
 	return d.at, ok
 }
 
+// NextCleanup returns the cluster time at which an entry would free retained data: all tombstones, or
+// the oldest record of rounds. It returns false if nothing is retained. Unlike a deadline, a cleanup
+// may be late without harm, and every entry performs the cleanups that are due.
+func (s *State) NextCleanup() (at Time, ok bool) {
+	if oldest, found := s.oldRounds.Min(); found {
+		at, ok = oldest.at, true
+	}
+	if s.recent.len() > 0 {
+		newest, _ := s.recent.at(s.recent.added)
+		if expiry := newest.at.Add(RememberEnded) + 1; !ok || expiry < at {
+			at, ok = expiry, true
+		}
+	}
+	return at, ok
+}
+
 // Answer answers a query from the current state. It is read-only.
 func (s *view) Answer(q Query) Answer {
 	answer := Answer{Index: s.index, Now: s.clock}
@@ -170,45 +185,6 @@ func (s *view) answerName(q Query, answer *Answer) {
 		return
 	}
 	info.Holders = []Holder{s.shownHolder(&p)}
-}
-
-// answerNames lists names in order. It includes remembered free names unless q.InUse is set. With
-// q.Rounds it lists the locks with rounds, whether their names are remembered or not.
-func (s *view) answerNames(q Query, answer *Answer) {
-	if !q.Space.valid() || q.Limit < 1 || q.Limit > MaxListLimit {
-		answer.Code = InvalidRequest
-		return
-	}
-	if q.Values {
-		answer.Valued = max(1, s.valued)
-	}
-	size := 0
-	add := func(key string, n name) bool {
-		switch {
-		case q.After != "" && key <= q.After:
-			return true
-		case !strings.HasPrefix(key, q.Prefix):
-			return key < q.Prefix
-		case q.InUse && !n.inUse():
-			return true
-		case len(answer.Infos) == q.Limit || size > MaxPageBytes:
-			answer.Next = answer.Infos[len(answer.Infos)-1].Name
-			return false
-		}
-		info := s.info(nameKey{q.Space, key}, &n, MaxListedHolders, q.Values)
-		size += info.Size()
-		answer.Infos = append(answer.Infos, info)
-		return true
-	}
-	known := func(lock, _ string) bool { return add(lock, s.name(nameKey{Locks, lock})) }
-	switch from := max(q.Prefix, q.After); {
-	case q.Rounds:
-		s.rounds.rows.Ascend(from, known)
-	case q.Values:
-		s.stored.rows.Ascend(from, known)
-	default:
-		s.space(q.Space).Ascend(from, add)
-	}
 }
 
 func (s *view) answerLease(q Query, answer *Answer) {
@@ -267,8 +243,8 @@ func (s *view) shown(places iter.Seq[uint64], most int) (list []Holder) {
 }
 
 func (s *view) shownHolder(p *place) Holder {
-	h := Holder{Owner: p.owner, Token: p.token, Limit: p.limit, GrantedWall: p.wall, Via: p.via, Value: p.value,
-		Metadata: p.metadata, Ended: p.ended}
+	h := Holder{Owner: p.owner, Token: p.token, Limit: p.limit, GrantedWall: p.wall, GrantIndex: p.index, Via: p.via,
+		Value: p.value, Metadata: p.metadata, Ended: p.ended}
 	if p.token == 0 {
 		h.Waiting = s.elapsed(p.queued)
 		return h
@@ -363,6 +339,9 @@ type Query struct {
 	InUse  bool   // QueryNames: omit free names that are remembered for their history
 	Rounds bool   // QueryNames: only locks with rounds
 	Values bool   // the data of values too; QueryNames: only locks with values
+	// Tagged applies to QueryNames with Values. It adds the locks that have no value but a tagged holder,
+	// which is one that set [Command.Value] when it acquired the lock.
+	Tagged bool
 }
 
 // Answer is the answer to a Query, valid at Index.

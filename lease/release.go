@@ -81,17 +81,42 @@ func (s *commands) forceRelease(c *Command) Result {
 	if p.id == 0 || c.Lease != "" && c.Lease != p.lease {
 		return Result{Code: StaleToken, Param: "token"}
 	}
+	if c.IfIndex != nil && *c.IfIndex != s.IndexOf(c.Space, c.Name) {
+		return Result{Code: ValueChanged, Param: "index"}
+	}
 	until := p.until
 	if p.ended == NotEnded {
 		r, _ := s.leases.Get(p.lease)
 		until = p.lastsUntil(&r)
 		s.leave(r, p, Forced, c.Why)
 	}
+	if _, found := s.stored.rows.Get(c.Name); found && c.DeleteValue {
+		s.deleteValue(&p)
+	}
 	if c.Immediate {
 		until = 0
 		s.freeWith(&p)
 	}
 	return Result{Owner: p.owner, Token: p.token, FreeIn: max(0, until.Sub(s.clock))}
+}
+
+// reclaim frees a lock that is closed only to protect the command's own lease, so that the lease can
+// acquire it again. It does nothing if there are waiters or other holders. If the acquire would exceed a
+// limit, reclaim returns the rejection and the lock stays closed.
+func (s *commands) reclaim(c *Command, r *record) Result {
+	former, found := s.former(c)
+	if n := s.name(nameKey{c.Space, c.Name}); !found || n.waiting > 0 || n.holders > 1 {
+		return Result{}
+	}
+	probe, next := *c, place{name: c.Name, owner: r.owner, value: c.Value, metadata: c.Metadata}
+	if probe.Quota > 0 && former.account == c.Account {
+		probe.Quota++ // the closed place still counts
+	}
+	if rejected, full := s.full(&probe, false, next.bytes()); full {
+		return rejected
+	}
+	s.freePlace(former.id)
+	return Result{}
 }
 
 // keptPlace is a place that stays taken although its grant has ended, by a forced release. The ordered

@@ -357,3 +357,31 @@ func TestRelease_BatchRepeatedElsewhere_IsAnsweredAlike(t *testing.T) {
 		}
 	}
 }
+
+func TestAcquire_Reclaim_OpensOnlyOwnClosedLock(t *testing.T) {
+	reclaim := func(c *Command) { c.Reclaim = true }
+	closed := func(t *testing.T) *rig {
+		r := newRig(t)
+		r.together(create("s"), create("other"))
+		r.do(force("db", r.held(r.do(acquire("db", "s"))).Token))
+		return r
+	}
+	t.Run("own lease", func(t *testing.T) {
+		r := closed(t)
+		r.want(r.do(acquire("db", "s")), LockHeld)
+		r.want(r.do(acquire("db", "other", reclaim)), LockHeld)
+		r.held(r.do(acquire("db", "s", reclaim)))
+	})
+	t.Run("a waiter came first", func(t *testing.T) {
+		r := closed(t)
+		r.queued(r.do(acquire("db", "w", wait)), 1)
+		r.want(r.do(acquire("db", "s", reclaim)), LockHeld)
+		r.wantQueue("db", "w")
+	})
+	t.Run("the cluster is full", func(t *testing.T) {
+		r := closed(t)
+		r.do(configure(Settings{MaxRecent: 1}))
+		r.want(r.do(acquire("db", "s", reclaim)), TooManyLeases)
+		r.wantHolders("db", "s")
+	})
+}

@@ -363,15 +363,6 @@ func (s *records) setName(k nameKey, n name) {
 	s.used.count(k.space, &n, +1)
 }
 
-// dropName deletes a name that is not in use.
-func (s *records) dropName(k nameKey) {
-	names := s.space(k.space)
-	n := names.value(k.name, names.Delete(k.name))
-	s.used.count(k.space, &n, -1)
-	archive, _ := s.archives.Delete(n.archive)
-	s.used.past -= uint64(len(archive))
-}
-
 func (s *records) next() uint64 {
 	s.serial++
 	return s.serial

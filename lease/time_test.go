@@ -112,7 +112,7 @@ func waits(name, who string) Command {
 
 func renewal(name, who string, options ...option) Renewal {
 	c := acquire(name, who, options...)
-	return Renewal{c.Space, c.Name, c.Lease, c.Attempt, c.Hold}
+	return Renewal{Space: c.Space, Name: c.Name, Lease: c.Lease, Attempt: c.Attempt, Hold: c.Hold}
 }
 
 // TestQueue_ExplicitLeaseOfDeadWaiter_IsSkippedWithin10s: the lease may last for a day, and its

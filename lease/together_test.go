@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -349,5 +350,29 @@ func TestTogether_Repeated_CostsAsMuchAsOneLock(t *testing.T) {
 	}
 	if one, many := cost(most[:1]), cost(most); many > 3*one {
 		t.Errorf("%d comparisons with %d names, %d with one", many, len(most), one)
+	}
+}
+
+// The result of a resume confirms every name of the request, so the lease must hold exactly those.
+func TestResume_OtherNames_IsRejected(t *testing.T) {
+	r := newRig(t)
+	both := acquire("a", "x", attempt(1))
+	both.More = []string{"b"}
+	r.held(r.do(both))
+	r.held(r.do(acquire("c", "y", limit(3), attempt(1))))
+	for _, c := range []struct {
+		lease, names string
+		want         Code
+		limit        uint32
+	}{
+		{"x", "a b", OK, 1}, {"y", "c", OK, 3},
+		{"x", "a", LeaseMismatch, 0}, {"x", "b", LeaseMismatch, 0}, {"x", "a c", LeaseMismatch, 0}, {"y", "c d", LeaseMismatch, 0},
+	} {
+		names := strings.Fields(c.names)
+		k := Renewal{Space: Locks, Name: names[0], More: names[1:], Lease: id(c.lease), Attempt: 2, Hold: true}
+		got := r.do(Command{Op: OpResume, Renewals: []Renewal{k}}).Kept[0]
+		if got.Code != c.want || got.Limit != c.limit || (got.Owner == c.lease) != (c.want == OK) {
+			t.Errorf("lease %s resumes %v: %+v", c.lease, names, got)
+		}
 	}
 }

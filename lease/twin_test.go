@@ -22,6 +22,7 @@ type twin struct {
 	vacated  []nameKey     // names that somebody left since waiters were last admitted
 	rounds   map[string][]twinRound
 	values   map[string]twinValue
+	deleted  map[string]Version // latest deletion of each value
 }
 
 // twinValue is the value of a lock.
@@ -107,7 +108,7 @@ type twinSession struct {
 
 func newTwin(settings Settings) *twin {
 	return &twin{token: firstToken, settings: settings, rounds: map[string][]twinRound{},
-		values: map[string]twinValue{}}
+		values: map[string]twinValue{}, deleted: map[string]Version{}}
 }
 
 // advance moves the clock: ends what is over, in the order of deadlines, then admits.
@@ -274,11 +275,16 @@ func (w *twin) ran(p *twinPlace, how Outcome) {
 func (w *twin) drop(p *twinPlace) {
 	behind := p.token == 0 && w.at(p.at, false)[0] != p
 	w.places = slices.DeleteFunc(w.places, func(o *twinPlace) bool { return o == p })
-	if v := w.values[p.at.name]; v.ends != 0 && v.ends == p.token {
-		delete(w.values, p.at.name)
-	}
+	w.endValue(p)
 	if !behind {
 		w.vacated = append(w.vacated, p.at)
+	}
+}
+
+// endValue deletes the value that ends with the grant of p.
+func (w *twin) endValue(p *twinPlace) {
+	if v := w.values[p.at.name]; v.ends != 0 && v.ends == p.token {
+		delete(w.values, p.at.name)
 	}
 }
 
@@ -287,6 +293,7 @@ func (w *twin) vacate(p *twinPlace, reason EndReason, why string, until Time) {
 	w.ran(p, Lost)
 	if p.token > 0 && until > w.clock {
 		p.until, p.dead, p.ended, p.endedAt, p.why = until, 0, reason, w.clock, why
+		w.endValue(p)
 		return
 	}
 	w.drop(p)
@@ -518,6 +525,7 @@ func (w *twin) run(c *Command) Result {
 				ends = out.Token
 			}
 			w.write(c, ends)
+			out.Version = Version(w.token)
 		}
 		return out
 	case OpStore:
@@ -577,14 +585,23 @@ func (w *twin) run(c *Command) Result {
 func (w *twin) store(c *Command) Result {
 	holds := func(p *twinPlace) bool { return p.at.name == c.Name && p.token == c.Token && p.ended == NotEnded }
 	v := w.values[c.Name]
-	switch {
+	if deleted := w.deleted[c.Name]; v.version == 0 && c.Token != 0 && deleted > Version(c.Token) {
+		v.version = deleted
+	}
+	switch _, found := w.values[c.Name]; {
 	case c.Token != 0 && !slices.ContainsFunc(w.places, holds):
 		return Result{Code: StaleToken}
 	case c.IfVersion != nil && *c.IfVersion != v.version:
 		return Result{Code: ValueChanged, Version: v.version}
 	case c.Write == nil:
 		delete(w.values, c.Name)
-		return Result{}
+		taken := slices.ContainsFunc(w.places, func(p *twinPlace) bool { return p.at.name == c.Name && p.token > 0 })
+		if !taken || !found && c.Token == 0 {
+			return Result{}
+		}
+		w.token++
+		w.deleted[c.Name] = Version(w.token)
+		return Result{Version: Version(w.token)}
 	}
 	if !slices.ContainsFunc(w.places, func(p *twinPlace) bool { return p.token == v.ends && p.ended == NotEnded }) {
 		v.ends = 0
@@ -607,7 +624,11 @@ func (w *twin) keepAlive(c *Command) (out Result) {
 			continue
 		}
 		p := w.place(l, nameKey{k.Space, k.Name})
-		if c.Op == OpResume && !l.explicit && p != nil && p.token > 0 && w.bound(p)[0] == p {
+		if c.Op == OpResume {
+			if l.explicit || p == nil || p.token == 0 || !w.hasOnly(l, k.Name, k.More) {
+				out.Kept = append(out.Kept, Kept{Code: LeaseMismatch})
+				continue
+			}
 			if k.Attempt != 0 && !slices.Contains(p.attempts, k.Attempt) {
 				p.attempts = append(p.attempts, k.Attempt)
 			}
@@ -629,7 +650,11 @@ func (w *twin) keepAlive(c *Command) (out Result) {
 			w.renew(l)
 		}
 		r := w.report(l, p)
-		out.Kept = append(out.Kept, Kept{Standing: r.Standing, Token: r.Token, Remaining: r.Remaining, Position: r.Position})
+		kept := Kept{Standing: r.Standing, Token: r.Token, Remaining: r.Remaining, Position: r.Position}
+		if c.Op == OpResume {
+			kept.Owner, kept.Limit = l.owner, p.limit
+		}
+		out.Kept = append(out.Kept, kept)
 	}
 	return out
 }
@@ -754,6 +779,14 @@ func (w *twin) acquire(c *Command, k nameKey) Result {
 		if !l.explicit || c.Hold || len(c.More) > 0 || differs(c, l) {
 			return Result{Code: LeaseMismatch}
 		}
+	}
+	if former := w.leftover(c.Lease, k, 0); c.Reclaim && former != nil && len(w.at(k, true)) == 1 && len(w.at(k, false)) == 0 {
+		w.places = slices.DeleteFunc(w.places, func(p *twinPlace) bool { return p == former })
+		defer func() {
+			if w.place(l, k) == nil { // the acquire was rejected, so the lock stays closed
+				w.places = append(w.places, former)
+			}
+		}()
 	}
 	round, runs := "", 1
 	if c.Round != nil {
@@ -1003,6 +1036,9 @@ func (w *twin) force(c *Command, k nameKey) Result {
 	for _, p := range w.at(k, true) {
 		if p.token != c.Token || c.Lease != "" && c.Lease != p.lease {
 			continue
+		}
+		if c.DeleteValue {
+			delete(w.values, c.Name)
 		}
 		if p.until > 0 {
 			if c.Immediate {

@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"fmt"
+	"time"
 )
 
 // A lock can have a small value under its name. It stays when the lock is released, so the next holder
@@ -14,17 +15,22 @@ type Write struct {
 	Data  string // any bytes
 	Flags uint64 // of Consul's API, not interpreted
 	Ends  bool   // OpAcquire only: the value is deleted when the grant ends
+	// LockDelay applies with Ends. It is the final part of the lease, during which Consul's clients already
+	// see the session as expired. A value that somebody else writes then outlives the grant.
+	LockDelay time.Duration
 }
 
 // stored is the value of a lock.
 type stored struct {
-	data    string
-	flags   uint64
-	version Version // greater than that of each earlier write of any value, also after a recovery
-	index   uint64
-	wall    int64
-	ends    Token  // the grant with which the value ends; 0: it stays
-	account string // API key with a quota that wrote it; "": none
+	data      string
+	flags     uint64
+	version   Version // greater than that of each earlier write of any value, also after a recovery
+	index     uint64  // log index of the last write, or of a later change of the lock; see dropName
+	created   uint64  // see StoredValue.CreateIndex
+	wall      int64
+	ends      Token         // the grant with which the value ends; 0 if it persists
+	lockDelay time.Duration // see Write.LockDelay
+	account   string        // API key with a quota that wrote it, or ""
 }
 
 // storedOverhead is the size of a value without its name and data. Replicas must agree on it.
@@ -40,7 +46,7 @@ func (v *stored) ofLock() bool { return v.ends != 0 && len(v.data) <= MaxValueBy
 // full, locks are granted as before.
 func (s *Settings) MaxStored() int { return int(s.MaxBytes / 4) }
 
-// store writes or deletes a value, if the grant holds and the version is current that the command names.
+// store writes or deletes a value if the preconditions of the command hold.
 func (s *commands) store(c *Command) Result {
 	before, found := s.stored.Get(c.Name)
 	by := place{name: c.Name, via: s.nodeOf(c.Session)}
@@ -49,23 +55,79 @@ func (s *commands) store(c *Command) Result {
 			return Result{Code: StaleToken, Param: "token"}
 		}
 	}
-	if c.IfVersion != nil && *c.IfVersion != before.version {
-		return Result{Code: ValueChanged, Param: "version", Version: before.version}
+	if rejected := s.checkPreconditions(c, &before, &by); rejected.Code != OK {
+		return rejected
 	}
 	if c.Write == nil {
 		if found {
 			s.deleteValue(&by)
+		} else if c.Token == 0 {
+			return Result{}
 		}
+		return Result{Version: s.recordDeletion(c.Name)}
+	}
+	var next stored
+	if s.isBound(c.Name, &before) {
+		next.ends, next.lockDelay = before.ends, before.lockDelay
+	}
+	if rejected := s.mayStore(c, next.ends != 0); rejected.Code != OK {
+		return rejected
+	}
+	s.write(c, &by, &next)
+	return Result{Version: next.version, CreateIndex: next.created}
+}
+
+// checkPreconditions compares IfIndex and IfVersion with the state. by is the writer's place, if the
+// command has a token.
+//
+// A missing value has version 0, except for a holder during whose grant the value was deleted: that holder
+// must name the version of the deletion. Otherwise a delayed copy of its first write would match again and
+// resurrect the value (the ABA problem).
+func (s *view) checkPreconditions(c *Command, current *stored, by *place) Result {
+	if c.IfIndex != nil && *c.IfIndex != s.IndexOf(Locks, c.Name) {
+		return Result{Code: ValueChanged, Param: "index", Version: current.version}
+	}
+	if c.IfVersion == nil {
 		return Result{}
 	}
-	if s.grantWith(c.Name, before.ends).id == 0 { // its place may still be taken
-		before.ends = 0
+	mismatch := Result{Code: ValueChanged, Param: "version", Version: current.version}
+	if current.version == 0 && by.id != 0 {
+		if deleted := s.name(by.key()).deleted; deleted > Version(by.token) {
+			mismatch.Version, mismatch.Detail = deleted, DetailValueDeleted
+		}
 	}
-	if refused := s.mayStore(c, before.ends != 0); refused.Code != OK {
-		return refused
+	if *c.IfVersion != mismatch.Version {
+		return mismatch
 	}
-	s.write(c, &by, before.ends)
-	return Result{Version: Version(s.token)}
+	return Result{}
+}
+
+// recordDeletion gives a deletion its own version, and stores that in the lock and the election of the
+// name if they have holders. It returns 0 if neither has: nobody can then write with an earlier token.
+//
+// A holder's deletion counts even if there was no value, because its first write may still be in flight.
+func (s *records) recordDeletion(name string) (version Version) {
+	for _, space := range []Space{Locks, Elections} {
+		if n := s.name(nameKey{space, name}); n.holders > 0 {
+			if version == 0 {
+				s.token++
+				version = Version(s.token)
+			}
+			n.deleted = version
+			s.space(space).Set(name, n)
+		}
+	}
+	return version
+}
+
+// isBound reports whether a value ends with a grant whose lock delay has not begun.
+func (s *view) isBound(name string, v *stored) bool {
+	if v.ends == 0 {
+		return false
+	}
+	p := s.grantWith(name, v.ends)
+	r, _ := s.leases.Get(p.lease)
+	return r.deadline.Sub(s.clock) > v.lockDelay
 }
 
 // acquireAndStore acquires a lock, and then writes its value if the command has one.
@@ -78,11 +140,12 @@ func (s *commands) acquireAndStore(c *Command) Result {
 	}
 	result := s.acquire(c)
 	if result.Code == OK {
-		by, ends := s.grantWith(c.Name, result.Token), Token(0)
+		by, next := s.grantWith(c.Name, result.Token), stored{}
 		if c.Write.Ends {
-			ends = result.Token
+			next.ends, next.lockDelay = result.Token, c.Write.LockDelay
 		}
-		s.write(c, &by, ends)
+		s.write(c, &by, &next)
+		result.Version = next.version
 	}
 	return result
 }
@@ -129,14 +192,17 @@ func (s *commands) mayStore(c *Command, ends bool) Result {
 	return Result{}
 }
 
-// write sets the value of the command's name. by is the place of the writer.
-func (s *admission) write(c *Command, by *place, ends Token) {
-	s.dropValue(c.Name)
+// write completes v from the command and stores it. by is the place of the writer.
+func (s *admission) write(c *Command, by *place, v *stored) {
+	if v.created = s.dropValue(c.Name).created; v.created == 0 {
+		holder, _ := s.places.Get(s.tagged.first(nameKey{Locks, c.Name}))
+		v.created = cmp.Or(holder.index, s.index)
+	}
 	s.token++
-	v := stored{data: c.Write.Data, flags: c.Write.Flags, version: Version(s.token), index: s.index, wall: s.wall, ends: ends,
-		account: c.Account}
-	s.stored.Set(c.Name, v)
-	s.used.countValue(c.Name, &v, s.storedOf, +1)
+	v.data, v.flags, v.account = c.Write.Data, c.Write.Flags, c.Account
+	v.version, v.index, v.wall = Version(s.token), s.index, s.wall
+	s.stored.Set(c.Name, *v)
+	s.used.countValue(c.Name, v, s.storedOf, +1)
 	s.valueEvent(EventValueStored, by)
 }
 
@@ -156,22 +222,25 @@ func (s *admission) deleteValue(by *place) {
 }
 
 // valueEvent emits an event about the value of a lock. by is the place of the writer, or only has the
-// name. The event is a part of the lock's history, unless nobody used or wanted the lock lately.
+// name. A write is recorded in the history only if the lock was used recently. A deletion always is,
+// because the value's row is gone and the index of the name must not go back.
 func (s *admission) valueEvent(kind EventKind, by *place) {
 	about := *by
 	about.space, about.value, about.ended, about.why = Locks, "", NotEnded, ""
 	e, k := s.emit(kind, &about), nameKey{Locks, by.name}
-	if n, known := s.space(Locks).Get(by.name); known {
+	if n, known := s.space(Locks).Get(by.name); known || kind == EventValueDeleted {
 		s.appendHistory(&n, e)
 		s.setName(k, n)
 	}
 }
 
-func (s *records) dropValue(name string) {
+// dropValue removes the value of a lock and returns it. It returns the zero value if there is none.
+func (s *records) dropValue(name string) (v stored) {
 	if row := s.stored.Delete(name); row != "" {
-		v := s.stored.value(name, row)
+		v = s.stored.value(name, row)
 		s.used.countValue(name, &v, s.storedOf, -1)
 	}
+	return v
 }
 
 // countValue adds a value to the totals and to those of API keys, or subtracts it if sign is -1.
@@ -192,6 +261,10 @@ type StoredValue struct {
 	Flags   uint64
 	Version Version
 	Wall    int64 // of the last write, in Unix microseconds
+	// CreateIndex is the log index of the first write since the last deletion. If the lock had a tagged
+	// holder then, it is the index of that grant.
+	CreateIndex uint64
+	Ends        bool // the value is deleted when the current grant ends
 }
 
 // valueOf returns the value of a lock, and the log index of its last write; nil if there is none.
@@ -203,7 +276,8 @@ func (s *view) valueOf(k nameKey, withData bool) (*StoredValue, uint64) {
 	if !found {
 		return nil, 0
 	}
-	shown := StoredValue{Size: len(v.data), Flags: v.flags, Version: v.version, Wall: v.wall}
+	shown := StoredValue{Size: len(v.data), Flags: v.flags, Version: v.version, Wall: v.wall,
+		CreateIndex: v.created, Ends: v.ends != 0}
 	if withData {
 		shown.Data = v.data
 	}

@@ -234,3 +234,103 @@ func TestStore_EndsWithGrant_NeedsRoomOfLocks(t *testing.T) {
 	r.want(r.do(store("leader", strings.Repeat("x", MaxValueBytes))), TooManyLeases)
 	r.wantValue("leader", data)
 }
+
+// Each case ends with a deletion, after which a delayed copy of the holder's first write arrives.
+func TestStore_DelayedFirstWrite_DoesNotResurrectValue(t *testing.T) {
+	for name, c := range map[string]struct {
+		grant          Command
+		wrote, byOther bool
+	}{
+		"holder deletes":            {acquire("job", "a"), true, false},
+		"another client deletes":    {acquire("job", "a"), true, true},
+		"the write has not yet run": {acquire("job", "a"), false, false},
+		"leader deletes":            {campaign("job", "a"), true, false},
+		"holder of a shared lock":   {acquire("job", "a", shared), true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, func(s *Settings) { s.MaxFree = 1 })
+			held := token(r.held(r.do(c.grant)).Token)
+			first := store("job", "row 500", held, version(0))
+			if c.wrote {
+				r.want(r.do(first), OK)
+			}
+			deletion := erase("job", held)
+			if c.byOther {
+				deletion = erase("job")
+			}
+			deleted := r.want(r.do(deletion), OK).Version
+			r.useNames(2)
+			r.restore()
+			if got := r.want(r.do(first), ValueChanged); got.Version != deleted || got.Detail != DetailValueDeleted {
+				t.Errorf("got %+v, want the version of the deletion, %d", got, deleted)
+			}
+			r.wantValue("job")
+			r.want(r.do(store("job", "row 1", held, version(deleted))), OK)
+		})
+	}
+}
+
+func TestStore_DeletedUnderEarlierGrant_HasVersionZero(t *testing.T) {
+	r := newRig(t)
+	r.do(erase("job", token(r.held(r.do(acquire("job", "a"))).Token)))
+	r.want(r.do(store("job", "without a token", version(0))), OK)
+	r.do(erase("job"))
+	r.do(release("job", "a"))
+	r.want(r.do(store("job", "1", token(r.held(r.do(acquire("job", "b"))).Token), version(0))), OK)
+}
+
+// useNames acquires and releases n other locks, which evicts older free names.
+func (r *rig) useNames(n int) {
+	for range n {
+		name := fmt.Sprint("other-", r.index)
+		r.do(acquire(name, name))
+		r.do(release(name, name))
+	}
+}
+
+// A blocking query compares indexes, so it would miss a change if the index went back.
+func TestIndexOf_LockWithValue_NeverGoesBack(t *testing.T) {
+	r := newRig(t, func(s *Settings) { s.MaxFree = 1 })
+	last := uint64(0)
+	for _, c := range []Command{store("job", "1"), acquire("job", "a"), release("job", "a"), erase("job")} {
+		r.useNames(2)
+		if got := r.s.IndexOf(Locks, "job"); got != last {
+			t.Errorf("index %d after other names were used, want %d", got, last)
+		}
+		last = r.do(c).Index
+		if got := r.s.IndexOf(Locks, "job"); got != last {
+			t.Errorf("index %d after operation %d, want %d", got, c.Op, last)
+		}
+	}
+}
+
+func TestStore_AfterLeaderWithWrongClock_HasCorrectTime(t *testing.T) {
+	r := newRig(t)
+	correct := r.wall
+	r.wall += (365 * 24 * time.Hour).Microseconds()
+	r.apply()
+	r.wall = correct
+	r.do(store("job", "1"))
+	if got := r.wantValue("job", "1").Wall; got != correct {
+		t.Errorf("written at %v, want %v", time.UnixMicro(got), time.UnixMicro(correct))
+	}
+}
+
+func TestQueryNames_Tagged_PagesThroughValuesAndHolders(t *testing.T) {
+	r := newRig(t)
+	r.together(store("a", "1"), acquire("b", "1", value("tag")), store("c", "1"), acquire("c", "2", value("tag")),
+		acquire("d", "3"), acquire("e", "4", value("tag")), campaign("f", "5", value("address")), store("g", "1"))
+	r.do(force("e", r.held(r.do(acquire("e", "4", value("tag")))).Token))
+	r.restore()
+	var got []string
+	for q := (Query{Kind: QueryNames, Space: Locks, Limit: 1, Values: true, Tagged: true}); ; {
+		page := r.s.Answer(q)
+		got = append(got, page.Infos[0].Name)
+		if q.After = page.Next; q.After == "" {
+			break
+		}
+	}
+	if strings.Join(got, " ") != "a b c g" {
+		t.Errorf("listed %v", got)
+	}
+}

@@ -42,12 +42,9 @@ func (s *fakeSidecar) Do(ctx context.Context, c lease.Command) (raftnode.Outcome
 	return raftnode.Outcome{Result: lease.Result{Value: c.Value}, ValidFor: 24 * time.Second}, nil
 }
 
-func (s *fakeSidecar) Query(ctx context.Context, _ lease.Query, c raftnode.Consistency) (lease.Answer,
+func (s *fakeSidecar) Query(ctx context.Context, _ lease.Query, _ raftnode.Consistency) (lease.Answer,
 	raftnode.ReadInfo, error) {
 	info := raftnode.ReadInfo{Asked: s.Boot()}
-	if c == raftnode.Local { // as of an agent
-		return lease.Answer{}, info, errors.New("there is no replica")
-	}
 	answer, err := s.query(ctx)
 	return answer, info, err
 }
@@ -218,7 +215,7 @@ func TestGetKey_MachineWasSuspended_IsAnsweredAtOnce(t *testing.T) {
 		}
 		began := time.Now()
 		answer, err := Key(s.call("GET", ""))
-		if after := time.Since(began); err != nil || answer.Body != nil || after > time.Second {
+		if after := time.Since(began); !errors.Is(err, errUnconfirmed) || after > time.Second {
 			t.Errorf("%+v, %v after %v", answer, err, after)
 		}
 	})
@@ -236,6 +233,7 @@ func TestGetSession_Index_WaitsForItsEnd(t *testing.T) {
 		"other index":       {"index=7&wait=5s", nil, 0, true},
 		"nothing happens":   {"index=1&wait=5s", nil, 5 * time.Second, true},
 		"destroyed":         {"index=1&wait=8s", func(context.Context) error { return nil }, 4 * time.Second, false},
+		"expires":           {"index=1", nil, 10 * time.Second, false},
 		"ended before":      {"index=2&wait=5s", nil, 0, true},
 		"nobody can answer": {"index=1", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 10 * time.Second, false},
 	} {
@@ -254,11 +252,17 @@ func TestGetSession_Index_WaitsForItsEnd(t *testing.T) {
 				return lease.Answer{Lease: &info}, err
 			}
 			answer, err := GetSession(s.call("GET", c.query))
+			if name == "nobody can answer" {
+				if took := s.Boot().Round(time.Second); !errors.Is(err, errUnconfirmed) || took != c.after {
+					t.Errorf("%s: %+v, %v after %v", name, answer, err, took)
+				}
+				return
+			}
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
 			list := answer.Body.([]Session)
-			if took := s.Boot().Round(time.Second); took != c.after || len(list) == 1 != c.alive || asked > 12 ||
+			if took := s.Boot().Round(time.Second); took != c.after || len(list) == 1 != c.alive || asked > 15 ||
 				answer.Index != map[bool]uint64{true: aliveIndex, false: endedIndex}[c.alive] {
 				t.Errorf("%s: %+v after %v and %d questions", name, answer, took, asked)
 			}

@@ -6,5 +6,5 @@
 // remembers for Consul's clients. Consul's clients do not know when their session ends. So the
 // lease lasts longer than the TTL that the client asked for, by the lock-delay: the client hears
 // that the lock is lost when only the lock-delay is left, and nobody else is granted the lock
-// before it has passed. Clients that want no lock-delay get a longer session instead.
+// before it has passed. Clients that want no lock-delay get twice their TTL, as in Consul.
 package consul

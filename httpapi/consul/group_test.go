@@ -66,10 +66,10 @@ func (g *group) Do(ctx context.Context, c lease.Command) (raftnode.Outcome, erro
 	return out, ctx.Err()
 }
 
-func (g *group) Query(ctx context.Context, q lease.Query, c raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+func (g *group) Query(ctx context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.away && c != raftnode.Local {
+	if g.away {
 		g.mu.Unlock()
 		<-ctx.Done()
 		g.mu.Lock()

@@ -9,7 +9,7 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// A list has the keys that have a value. It shows a session for as long as the group knows it as the holder,
+// A list has the keys that have a value or a session. It shows a session for as long as the group knows it as the holder,
 // and not only until the lock-delay begins: the contenders for a semaphore take the place of a session that
 // is gone at once.
 
@@ -35,7 +35,7 @@ func (c *Call) listKeys(r *keyRequest) (*Answer, error) {
 		return &Answer{Index: l.index}, err
 	}
 	if !r.Names {
-		return &Answer{l.index, l.entries}, nil
+		return &Answer{Index: l.index, Body: l.entries}, nil
 	}
 	names := make([]string, len(l.entries))
 	for i, e := range l.entries {
@@ -44,7 +44,7 @@ func (c *Call) listKeys(r *keyRequest) (*Answer, error) {
 			names[i] = e.Key[:len(c.Key)+at+len(r.Separator)]
 		}
 	}
-	return &Answer{l.index, slices.Compact(names)}, nil
+	return &Answer{Index: l.index, Body: slices.Compact(names)}, nil
 }
 
 // deleteKeys deletes all keys with a prefix, one after the other.
@@ -60,7 +60,7 @@ func (c *Call) deleteKeys(r *keyRequest) (*Answer, error) {
 		one.lock, _ = LockName(l.entries[i].Key)
 		_, err = c.deleteKey(one)
 	}
-	return &Answer{l.index, true}, err
+	return &Answer{Index: l.index, Body: true}, err
 }
 
 // awaitList returns the keys with a prefix, at once or when one of them has changed. If the client knows another
@@ -96,7 +96,7 @@ func (c *Call) awaitList(r *keyRequest) (list, error) {
 	return l, err
 }
 
-// awaitChange returns after a change of any key with a value, at end, or in between, when the sessions in the
+// awaitChange returns after a change of any key, at end, or in between, when the sessions in the
 // list may have been renewed. If the group cannot be asked, it returns an error before others can take
 // their places.
 func (c *Call) awaitChange(prefix string, l *list, end time.Duration) error {
@@ -130,7 +130,7 @@ func (c *Call) readList(prefix string, values bool) (l list, err error) {
 		}
 		for i := range answer.Infos {
 			if in := &answer.Infos[i]; c.APIKey.Reaches(in.Name) {
-				if !values {
+				if !values && in.Stored != nil {
 					in.Stored.Data = ""
 				}
 				l.add(in.Name, keyStateOf(in, info.Asked), c.Boot())
@@ -149,14 +149,15 @@ func (c *Call) readList(prefix string, values bool) (l list, err error) {
 
 func (l *list) add(lock string, s keyState, now time.Duration) {
 	l.entries = append(l.entries, s.entry(strings.ReplaceAll(lock, ":", "/")))
-	l.count, l.last, l.size = len(l.entries), max(l.last, s.index), l.size+len(s.stored.Data)
+	l.count, l.last = len(l.entries), max(l.last, s.index)
+	l.size += len(l.entries[l.count-1].Value)
 	if s.held && s.until > now && (l.until == 0 || s.until < l.until) {
 		l.until = s.until
 	}
 }
 
-// aboutKeys asks for the locks with values whose names begin with a prefix.
+// aboutKeys asks for the locks with a value or a session whose names begin with a prefix.
 func aboutKeys(prefix string) lease.Query {
-	return lease.Query{Kind: lease.QueryNames, Space: lease.Locks, Prefix: prefix, Values: true,
+	return lease.Query{Kind: lease.QueryNames, Space: lease.Locks, Prefix: prefix, Values: true, Tagged: true,
 		Limit: lease.MaxListLimit}
 }

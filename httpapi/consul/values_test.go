@@ -162,16 +162,18 @@ func TestListKeys_Index_WaitsForItsKeys(t *testing.T) {
 	})
 }
 
-// TestGetKey_NobodyReached_LocksAreLost has a holder and a reader beside a sidecar that is cut off.
-func TestKeys_NobodyReached_HoldersHearInTime(t *testing.T) {
+// Without a quorum, a reader must not see 404 for a stored value, and a holder must get a response that its
+// client does not retry, no later than its session expires.
+func TestGetKey_NoQuorum_IsUnconfirmedInTime(t *testing.T) {
 	for _, c := range []struct {
 		target string
 		want   string
 		after  time.Duration
 	}{
-		{"held", "<nil>", 3 * time.Second},
-		{"config", "context canceled", 3 * time.Second},
-		{"held?wait=1m&index=%d", "<nil>", 15 * time.Second},
+		{"held", errUnconfirmed.Error(), 3 * time.Second},
+		{"config", errUnconfirmed.Error(), 3 * time.Second},
+		{"missing", errUnconfirmed.Error(), 3 * time.Second},
+		{"held?wait=1m&index=%d", errUnconfirmed.Error(), 15 * time.Second},
 		{"held?recurse&wait=1m&index=%d", "context canceled", 15 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -11,7 +11,7 @@ var consulBugs = []mutant{
 	{"Consul: a late answer shows a holder whose session has expired", "httpapi/consul/wait.go",
 		"s.held && s.until <= now", "s.held && s.until <= 0", "./httpapi/consul", "AnswerAfterExpiry"},
 	{"Consul: a write with cas ignores a change since the question", "httpapi/consul/key_calls.go",
-		"store.IfVersion = new(s.version())", "", "./httpapi/consul", "CAS_OverwritesNoChange"},
+		"store.IfIndex = &s.changed", "", "./httpapi/consul", "CAS_OverwritesNoChange"},
 	{"Consul: a key without a lock-delay vanishes before it can be acquired", "httpapi/consul/session.go",
 		"return max(shown, endWithin)", "return shown", "./httpapi/consul", "FreeWhenShown"},
 	{"Consul: a key with a colon is the lock of another", "httpapi/consul/key.go",

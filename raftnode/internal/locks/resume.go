@@ -18,7 +18,7 @@ func (s *Service) Resume(ctx context.Context, list []lease.Command, changed func
 		s.markAttempt(c)
 		c.Hold = true
 		sub.command.Renewals = append(sub.command.Renewals,
-			lease.Renewal{Space: c.Space, Name: c.Name, Lease: c.Lease, Attempt: c.Attempt, Hold: true})
+			lease.Renewal{Space: c.Space, Name: c.Name, More: c.More, Lease: c.Lease, Attempt: c.Attempt, Hold: true})
 	}
 	settled := func(all Outcome, id identity) {
 		for i := range list {
@@ -52,7 +52,7 @@ func (s *Service) resumed(c *lease.Command, all *Outcome, i int) (Outcome, error
 	}
 	k := &all.Kept[i]
 	out := s.outcome(lease.Result{Code: k.Code, Index: all.Index, Standing: k.Standing, Lease: c.Lease,
-		Owner: c.Owner, Token: k.Token, Limit: c.Limit, TTL: k.Remaining, Remaining: k.Remaining, // it was just renewed
+		Owner: k.Owner, Token: k.Token, Limit: k.Limit, TTL: k.Remaining, Remaining: k.Remaining, // it was just renewed
 		Reason: k.Reason, Why: k.Why}, all.sent)
 	switch {
 	case out.Code == lease.LeaseMismatch:

@@ -38,9 +38,19 @@ func TestKV_Values_AreKept(t *testing.T) {
 	if other, _, err := kv.Get("app/straße x", nil); other != nil || err != nil { // as Traefik asks first
 		t.Errorf("a key that cannot be: %+v, %v", other, err)
 	}
-	if _, _, _, err := kv.Txn(api.KVTxnOps{{Verb: api.KVSet, Key: "t"}}, nil); err == nil ||
-		!strings.Contains(err.Error(), "sidelock has no transactions") {
-		t.Errorf("a transaction: %v", err)
+	set := &api.KVTxnOp{Verb: api.KVSet, Key: "app/state", Value: []byte("{}")}
+	ok, resp, _, err := kv.Txn(api.KVTxnOps{set}, nil)
+	if !ok || err != nil {
+		t.Fatalf("a transaction of one set: %+v, %v", resp, err)
+	}
+	cas := api.KVTxnOps{{Verb: api.KVCAS, Key: set.Key, Index: resp.Results[0].ModifyIndex}}
+	for _, want := range []bool{true, false} {
+		if ok, resp, _, err := kv.Txn(cas, nil); ok != want || err != nil {
+			t.Errorf("a transaction of one cas: %v, %+v, %v; want %v", ok, resp, err, want)
+		}
+	}
+	if _, _, _, err := kv.Txn(api.KVTxnOps{set, set}, nil); err == nil || !strings.Contains(err.Error(), "single KV operation") {
+		t.Errorf("a transaction of two operations: %v", err)
 	}
 	if _, err := kv.DeleteTree("app/", nil); err != nil {
 		t.Error(err)

@@ -3,9 +3,10 @@ package apitest
 import "strings"
 
 const (
-	keyPath     = "/v1/kv/bad/input"
-	unknown     = "00000000-0000-4000-8000-000000000000" // no session has this ID
-	noTxn       = "sidelock has no transactions: change one key at a time, with cas=INDEX if it must not have changed"
+	keyPath = "/v1/kv/bad/input"
+	unknown = "00000000-0000-4000-8000-000000000000" // no session has this ID
+	noTxn   = "sidelock supports only transactions that consist of a single KV operation with the verb set or cas; " +
+		"change one key at a time, with cas=INDEX if it must not have changed"
 	noServices  = "sidelock registers no services: leave service_registration out of Vault's configuration, and register other programs in Consul itself"
 	noSession   = "invalid session: it has ended, or never was; create another"
 	badKey      = "a key is a letter or digit, then up to 127 of A-Z a-z 0-9 . _ - /"

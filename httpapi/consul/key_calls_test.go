@@ -1,0 +1,250 @@
+package consul
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/httpapi/keys"
+)
+
+// ephemeralKeys is a session whose keys signal that its owner is alive. It has the default lock-delay.
+const ephemeralKeys = `{"TTL": "15s", "Behavior": "delete"}`
+
+// expect fails the test unless a request has this response, in the format of ask.
+func (g *group) expect(method, target, body, want string) {
+	g.t.Helper()
+	if got := g.ask(method, target, body); got != want {
+		g.t.Errorf("%s %s: got %s, want %s", method, target, got, want)
+	}
+}
+
+func (g *group) destroy(name string) {
+	g.t.Helper()
+	c := g.call("PUT", "", "")
+	for id := range g.names {
+		if g.names[id] == name {
+			c.Session = id
+		}
+	}
+	if _, err := DestroySession(c); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+func (g *group) entry(key string) KeyEntry {
+	g.t.Helper()
+	resp, err := Key(g.call("GET", key, ""))
+	if err != nil || resp.Body == nil {
+		g.t.Fatalf("%s: %+v, %v", key, resp, err)
+	}
+	return resp.Body.([]KeyEntry)[0]
+}
+
+func withSessions(t *testing.T, session string, test func(g *group)) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.session("S1", session)
+		g.session("S2", `{"TTL": "1h"}`)
+		test(g)
+	})
+}
+
+// Consul's semaphore recipe treats a contender that is missing from the list as dead, and takes its slot.
+func TestListKeys_HeldKeyWithoutValue_IsListedAndDeleted(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "sem/b", "stored")
+		list, _ := Key(g.call("GET", "sem/?recurse", ""))
+		time.AfterFunc(time.Second, func() { g.ask("PUT", "sem/a?acquire=S1", "") })
+		g.expect("GET", fmt.Sprintf("sem/?recurse&wait=10s&index=%d", list.Index), "", "sem/a=@S1 sem/b=stored@")
+		if g.Boot() > 2*time.Second {
+			t.Errorf("the blocking query returned after %v", g.Boot())
+		}
+		g.ask("PUT", "sem/b?acquire=S2", "")
+		g.ask("PUT", "sem/c?acquire=S2", "")
+		g.expect("GET", "sem/?recurse", "", "sem/a=@S1 sem/b=stored@S2 sem/c=@S2")
+		g.expect("GET", "sem/?keys", "", "[sem/a sem/b sem/c]")
+		g.expect("DELETE", "sem/?recurse", "", "true")
+		g.expect("GET", "sem/a", "", "<nil>")
+		g.expect("GET", "sem/?recurse", "", "<nil>")
+	})
+}
+
+func TestPutKey_HeldWithoutValue_OutlivesRelease(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "")
+		g.ask("PUT", "k", "keep")
+		g.ask("PUT", "k?release=S1", "")
+		g.expect("GET", "k", "", "k=keep@")
+	})
+}
+
+// The other request is applied between the read and the write that implement cas.
+func TestKey_CASRacesWithHolder_ReturnsFalse(t *testing.T) {
+	for _, c := range []struct{ name, setup, method, race, raceBody, want string }{
+		{"acquire before a create", "", "PUT", "k?acquire=S1", "", "k=@S1"},
+		{"acquire before a write", "k", "PUT", "k?acquire=S1", "", "k=old@S1"},
+		{"acquire before a delete", "k", "DELETE", "k?acquire=S1", "", "k=old@S1"},
+		{"holder writes before a delete", "k?acquire=S1", "DELETE", "k?acquire=S1", "new", "k=new@S1"},
+		{"release before a delete", "k?acquire=S1", "DELETE", "k?release=S1", "", "k=old@"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withSessions(t, plain, func(g *group) {
+				index := uint64(0)
+				if c.setup != "" {
+					g.ask("PUT", c.setup, "old")
+					index = g.indexOf("k")
+				}
+				g.between = func() { g.expect("PUT", c.race, c.raceBody, "true") }
+				g.expect(c.method, fmt.Sprintf("k?cas=%d", index), "mine", "false")
+				g.expect("GET", "k", "", c.want)
+			})
+		})
+	}
+}
+
+func TestDeleteKey_HolderWritesMeanwhile_DeletesValue(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "old")
+		g.between = func() { g.ask("PUT", "k?acquire=S1", "new") }
+		g.expect("DELETE", "k", "", "true")
+		g.expect("GET", "k", "", "<nil>")
+	})
+}
+
+func TestAcquireKey_AfterDelete_OnlyFormerSessionSucceeds(t *testing.T) {
+	withSessions(t, ephemeralKeys, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "one")
+		before := g.entry("k").LockIndex
+		g.ask("DELETE", "k", "")
+		g.expect("PUT", "k?acquire=S2", "", "false")
+		g.expect("PUT", "k?acquire=S1", "two", "true")
+		g.expect("GET", "k", "", "k=two@S1")
+		if after := g.entry("k").LockIndex; after <= before {
+			t.Errorf("fencing token %d follows %d", after, before)
+		}
+	})
+}
+
+func TestGetKey_SessionEnded_EphemeralValueIsGoneDuringLockDelay(t *testing.T) {
+	for name, end := range map[string]func(*group){
+		"destroyed": func(g *group) { g.destroy("S1") },
+		"expired": func(g *group) {
+			g.expect("GET", fmt.Sprintf("k?wait=1m&index=%d", g.indexOf("k")), "", "<nil>")
+			time.Sleep(time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSessions(t, ephemeralKeys, func(g *group) {
+				g.ask("PUT", "k?acquire=S1", "10.0.0.1")
+				end(g)
+				g.expect("GET", "k", "", "<nil>")
+				g.expect("PUT", "k?acquire=S2", "", "false")
+				g.expect("PUT", "k?cas=0", "unrelated", "true")
+				time.Sleep(time.Minute)
+				g.expire()
+				g.expect("GET", "k", "", "k=unrelated@")
+			})
+		})
+	}
+}
+
+func TestGetKey_SessionExpiresWithQuorum_KeepsPersistentValue(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "row 4")
+		g.expect("GET", fmt.Sprintf("k?wait=1m&index=%d", g.indexOf("k")), "", "k=row 4@")
+	})
+}
+
+// libkv and kvtools ask for half the TTL and a lock-delay of 1 ms, with the behavior release.
+func TestSession_NoLockDelay_HasTwiceTheTTLAndIsFreeWhenDestroyed(t *testing.T) {
+	withSessions(t, `{"TTL": "10s", "LockDelay": "1ms"}`, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "")
+		time.Sleep(19 * time.Second)
+		g.expect("GET", "k", "", "k=@S1")
+		g.destroy("S1")
+		g.expect("PUT", "k?acquire=S2", "", "true")
+	})
+}
+
+func TestKey_CreateIndex_StaysUntilDeleted(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "")
+		first := g.entry("k")
+		for _, change := range [][2]string{{"k", ""}, {"k", "2"}, {"k?release=S1", ""}, {"k?acquire=S2", "3"}} {
+			g.ask("PUT", change[0], change[1])
+			e := g.entry("k")
+			if e.CreateIndex != first.CreateIndex || e.ModifyIndex <= e.CreateIndex || e.Value != nil && len(e.Value) == 0 {
+				t.Errorf("after %v: %+v, first %+v", change, e, first)
+			}
+		}
+		g.ask("DELETE", "k", "")
+		g.ask("PUT", "k", "again")
+		if e := g.entry("k"); e.CreateIndex != e.ModifyIndex {
+			t.Errorf("after a deletion: %+v", e)
+		}
+	})
+}
+
+func TestTransaction_SingleSetOrCAS_ReturnsIndexes(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		run := func(verb string, index uint64) (*Answer, txnResponse) {
+			t.Helper()
+			op := fmt.Sprintf(`[{"KV": {"Verb": %q, "Key": "tf/state", "Value": "e30=", "Index": %d}}]`, verb, index)
+			resp, err := Transaction(g.call("PUT", "", op))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return resp, resp.Body.(txnResponse)
+		}
+		_, set := run("set", 0)
+		_, swapped := run("cas", set.Results[0].KV.ModifyIndex)
+		got, want := swapped.Results[0].KV, g.entry("tf/state")
+		if got.ModifyIndex != want.ModifyIndex || got.CreateIndex != want.CreateIndex || string(want.Value) != "{}" {
+			t.Errorf("result %+v, key %+v", got, want)
+		}
+		resp, stale := run("cas", set.Results[0].KV.ModifyIndex)
+		text, _ := json.Marshal(stale)
+		if resp.Status != http.StatusConflict || !strings.HasPrefix(string(text), `{"Results":null,"Errors":[{"OpIndex":0,`) {
+			t.Errorf("status %d: %s", resp.Status, text)
+		}
+	})
+}
+
+func TestTransaction_UnsupportedOrOutOfScope_WritesNothing(t *testing.T) {
+	const set = `{"KV": {"Verb": "set", "Key": "app/a"}}`
+	withSessions(t, plain, func(g *group) {
+		for body, want := range map[string]string{
+			"[" + set + "," + set + "]":                       "single KV operation",
+			`[{"KV": {"Verb": "lock", "Key": "app/a"}}]`:      "single KV operation",
+			`[{"Node": {"Verb": "set"}}]`:                     "single KV operation",
+			`[{"KV": {"Verb": "set", "Key": "other/a"}}]`:     "forbidden",
+			`[{"KV": {"Verb": "set", "Key": "app/a b"}}]`:     "invalid_name",
+			`[{"KV": {"Verb": "set", "Namespace": "teamb"}}]`: "no namespaces",
+			set: "not valid JSON",
+		} {
+			c := g.call("PUT", "", body)
+			c.APIKey = keys.Scoped([]string{"app"})
+			if _, err := Transaction(c); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %q", body, err, want)
+			}
+		}
+		g.expect("GET", "?recurse", "", "<nil>")
+	})
+}
+
+func TestCheckScope_OtherDatacenterOrNamespace_IsRejected(t *testing.T) {
+	g := newGroup(t)
+	for query, accepted := range map[string]bool{"": true, "dc=dc1": true, "ns=default&partition=default": true,
+		"dc=elsewhere": false, "datacenter=elsewhere": false, "ns=team": false, "partition=team": false} {
+		err := g.call("PUT", "k?"+query, "").CheckScope()
+		if _, rejected := errors.AsType[*Error](err); rejected == accepted {
+			t.Errorf("%q: %v", query, err)
+		}
+	}
+}

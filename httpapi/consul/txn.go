@@ -1,0 +1,76 @@
+package consul
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/lease"
+)
+
+// txnOp is one operation in the body of PUT /v1/txn.
+type txnOp struct {
+	KV *struct {
+		Verb, Key            string
+		Value                []byte
+		Flags, Index         uint64
+		Namespace, Partition string
+	}
+}
+
+// txnResponse is the response to PUT /v1/txn. One of its lists is null.
+type txnResponse struct {
+	Results []txnResult
+	Errors  []txnError
+}
+
+type txnResult struct{ KV KeyEntry }
+
+type txnError struct {
+	OpIndex int
+	What    string
+}
+
+var errUnsupportedTxn = invalid("sidelock supports only transactions that consist of a single KV operation " +
+	"with the verb set or cas; change one key at a time, with cas=INDEX if it must not have changed")
+
+// Transaction executes a transaction that consists of a single set or cas. OpenTofu and Terraform write their
+// state that way, to learn the new index. It rejects all other transactions.
+func Transaction(c *Call) (*Answer, error) {
+	var ops []txnOp
+	if err := json.Unmarshal(c.Body, &ops); err != nil {
+		return nil, invalid("the transaction is not valid JSON: %v", err)
+	}
+	if len(ops) != 1 || ops[0].KV == nil || ops[0].KV.Verb != "set" && ops[0].KV.Verb != "cas" {
+		return nil, errUnsupportedTxn
+	}
+	op := ops[0].KV
+	if err := checkDefaultScope(op.Namespace, op.Partition); err != nil {
+		return nil, err
+	}
+	lock, ok := LockName(op.Key)
+	if !ok {
+		return nil, errKey
+	}
+	if !c.APIKey.Reaches(lock) { // package httpapi checks only keys in the path
+		return nil, refuse(api.Forbidden, fmt.Sprintf("the prefixes of API key %s do not cover %s", c.APIKey.Name, lock))
+	}
+	if f := lease.ValidData(string(op.Value)); f != nil {
+		return nil, refuse(f.Code, f.Detail)
+	}
+	var cas *uint64
+	if op.Verb == "cas" {
+		cas = &op.Index
+	}
+	result, err := c.writeKey(lock, &lease.Write{Data: string(op.Value), Flags: op.Flags}, cas)
+	if err != nil {
+		return nil, err
+	}
+	if result.Code != lease.OK {
+		stale := txnError{What: fmt.Sprintf("failed to set key %q, index is stale", op.Key)}
+		return &Answer{Index: result.Index, Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
+	}
+	entry := KeyEntry{Key: op.Key, Flags: op.Flags, CreateIndex: result.CreateIndex, ModifyIndex: result.Index}
+	return &Answer{Index: result.Index, Body: txnResponse{Results: []txnResult{{entry}}}}, nil
+}
