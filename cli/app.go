@@ -24,12 +24,13 @@ import (
 // The exit codes, which scripts rely on. A command that runs another one returns the exit code of
 // that one, as a shell does.
 const (
-	ExitOK     = 0
-	ExitFailed = 1
-	ExitUsage  = 2  // wrong usage: nothing was started
-	ExitAtRisk = 3  // of status: locks are granted, and an operator is needed
-	ExitHeld   = 75 // held by another (EX_TEMPFAIL of sysexits.h: try again later)
-	ExitLost   = 76 // lost while held: the command was ended
+	ExitOK      = 0
+	ExitFailed  = 1
+	ExitUsage   = 2  // wrong usage: nothing was started
+	ExitAtRisk  = 3  // of status: locks are granted, and an operator is needed
+	ExitUnknown = 74 // a change may or may not have been made, because a response was lost
+	ExitHeld    = 75 // held by another (EX_TEMPFAIL of sysexits.h: try again later)
+	ExitLost    = 76 // lost while held: the command was ended
 
 	ExitNotExecutable = 126 // the command to run was found, but cannot be run
 	ExitNotFound      = 127 // the command to run was not found
@@ -247,6 +248,11 @@ type exitError struct {
 }
 
 func (e *exitError) Error() string { return e.text }
+
+// unknownOutcome returns the error of a command that cannot tell whether it made its change.
+func unknownOutcome(format string, args ...any) error {
+	return &exitError{code: ExitUnknown, text: fmt.Sprintf(format, args...)}
+}
 
 // exitWith returns an error that only sets the exit code.
 func exitWith(code int) error {

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"time"
 
@@ -38,7 +37,7 @@ func (v *limitsCommand) Run(ctx context.Context, c *call) error {
 	now, err := cl.ChangeLimits(ctx, api.Limits{MaxLeases: v.MaxLeases, MaxStateMiB: v.MaxStateMiB, MinTTL: minTTL})
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return fmt.Errorf("%s; `sidelock limits` shows the limits in effect", plainError(err))
+		return unknownOutcome("%s; `sidelock limits` shows the limits in effect", plainError(err))
 	case err != nil:
 		return err
 	case v.json():

@@ -39,9 +39,14 @@ func (h *handoverCommand) Run(ctx context.Context, c *call) error {
 	}
 	done, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token, "handed over to the next candidate",
 		false)
-	if errors.Is(err, client.ErrStaleToken) {
+	switch stale, unknown := errors.Is(err, client.ErrStaleToken), errors.Is(err, client.ErrOutcomeUnknown); {
+	case stale && unknown: // the leadership has ended, probably by an attempt whose response was lost
+		done = &api.Forced{Owner: before.Leader.Owner, Token: before.Leader.Token}
+	case stale:
 		return fmt.Errorf("nothing was done: the leader of election %s has just changed", h.Name)
-	} else if err != nil {
+	case unknown:
+		return unknownOutcome("%s; `sidelock show %s` shows who leads", c.explain(err), h.Name)
+	case err != nil:
 		return err
 	}
 	within := done.FreeIn.Duration() + handoverWithin

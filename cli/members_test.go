@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/sidelock/sidelock/api"
 )
 
 const (
@@ -124,7 +126,7 @@ func TestRefusedRemovalSaysWhatIsInTheWay(t *testing.T) {
 		g.status, g.refusal = status,
 			fmt.Sprintf(`{"code":%q,"title":"It cannot be","status":%d,"detail":"bring others back first"}`, code, status)
 		out := g.remove(t, "n2")
-		if out.code != ExitFailed {
+		if want := map[bool]int{false: ExitFailed, true: ExitUnknown}[code == api.OutcomeUnknown]; out.code != want {
 			t.Errorf("%s: exit code %d", code, out.code)
 		}
 		return out.stderr

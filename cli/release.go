@@ -49,6 +49,11 @@ func (l *releaseCommand) Run(ctx context.Context, c *call) error {
 	}
 	ended, longest, err := l.endAll(ctx, cl, grants)
 	switch {
+	case errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, client.ErrStaleToken):
+		return unknownOutcome("no selected grant is active any more; this command ended %d of %d, and possibly "+
+			"more, because a response was lost", ended, len(grants))
+	case errors.Is(err, client.ErrOutcomeUnknown):
+		return unknownOutcome("%d of %d grants were ended, then: %s; repeat the command", ended, len(grants), c.explain(err))
 	case err != nil:
 		return fmt.Errorf("%d of %d grants were ended, then: %w; repeat the command", ended, len(grants), err)
 	case ended == 0:
@@ -128,15 +133,17 @@ func howToStop(h api.Holder) string {
 }
 
 // endAll ends grants, several at a time. It returns how many it ended, and the longest time until one of
-// their names is free. A grant that has ended meanwhile does not count.
+// their names is free. A grant that has ended meanwhile does not count. If this command may have ended
+// such a grant, the error matches both ErrStaleToken and ErrOutcomeUnknown.
 func (l *releaseCommand) endAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (ended int,
 	longest api.Milliseconds, failed error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var (
-		mu    sync.Mutex
-		calls sync.WaitGroup
-		slots = make(chan struct{}, releasesAtOnce)
+		mu      sync.Mutex
+		unknown error
+		calls   sync.WaitGroup
+		slots   = make(chan struct{}, releasesAtOnce)
 	)
 	for _, g := range grants {
 		slots <- struct{}{}
@@ -150,9 +157,11 @@ func (l *releaseCommand) endAll(ctx context.Context, cl *admin.Admin, grants []n
 				ended, longest = ended+1, max(longest, done.FreeIn)
 			case !errors.Is(err, client.ErrStaleToken):
 				cancel(err) // the first one counts
+			case errors.Is(err, client.ErrOutcomeUnknown):
+				unknown = err
 			}
 		})
 	}
 	calls.Wait()
-	return ended, longest, context.Cause(ctx)
+	return ended, longest, cmp.Or(context.Cause(ctx), unknown)
 }

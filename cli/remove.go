@@ -37,7 +37,7 @@ func (v *removeCommand) Run(ctx context.Context, c *call) error {
 	_, err = cl.RemoveMember(ctx, found[0].ID)
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return fmt.Errorf("%s; `sidelock members` shows whether it was removed", plainError(err))
+		return unknownOutcome("%s; `sidelock members` shows whether it was removed", plainError(err))
 	case err != nil:
 		return errors.New("nothing was done: " + c.explain(err))
 	}

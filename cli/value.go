@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -26,7 +25,8 @@ released, so the next holder can go on where the last one stopped:
   sidelock value set -- "$row" || exit
 
 In a command of sidelock run, these lines need no name and no token. After the
-lock is lost, set writes nothing and exits with 76.`
+lock is lost, set writes nothing and exits with 76. If a response is lost and the
+value may have been written, it exits with 74.`
 
 // valueFlags has the flags of the commands for one value.
 type valueFlags struct {
@@ -118,16 +118,36 @@ func (w *writeFlags) write(ctx context.Context, c *call, change func(*admin.Admi
 	}
 	only := admin.Condition{Token: w.Token, Version: &w.Version}
 	err = change(cl, only)
-	// Without --version, any version may be replaced. Naming it keeps a late copy of the call from undoing the next.
-	for !c.isSet("version") && errorCode(err) == api.ValueChanged {
-		refused, _ := errors.AsType[*client.Error](err)
-		if refused.Version == *only.Version {
+	unknown := errors.Is(err, client.ErrOutcomeUnknown)
+	// Without --version any version may be replaced, but each request names one, so that a delayed copy
+	// cannot undo a later change. Only a holder repeats a write that may have succeeded: without a token,
+	// the conflicting version may belong to another client that has already seen ours.
+	for !c.isSet("version") && errorCode(err) == api.ValueChanged && (!unknown || w.Token != 0) {
+		rejected, _ := errors.AsType[*client.Error](err)
+		if rejected.Version == *only.Version {
 			break
 		}
-		only.Version = &refused.Version
+		only.Version = &rejected.Version
 		err = change(cl, only)
+		unknown = unknown || errors.Is(err, client.ErrOutcomeUnknown)
 	}
+	return w.explainError(c, err, unknown)
+}
+
+// explainError maps the result of a write to a message and an exit code. unknown reports whether any attempt
+// may have taken effect.
+func (w *writeFlags) explainError(c *call, err error, unknown bool) error {
 	switch {
+	case err == nil:
+		return nil
+	case unknown && errors.Is(err, client.ErrStaleToken):
+		return unknownOutcome("lock %s is no longer held with token %d, so stop this work; "+
+			"a response was lost, and the value may have been changed before that", w.Lock, w.Token)
+	case unknown && errorCode(err) == api.ValueChanged:
+		return unknownOutcome("a response was lost, and the value of lock %s has changed, possibly through this "+
+			"command; check it with `sidelock value get` before you retry", w.Lock)
+	case unknown:
+		return unknownOutcome("%s; check the value with `sidelock value get` before you retry", c.explain(err))
 	case errors.Is(err, client.ErrStaleToken):
 		return &exitError{code: ExitLost, text: fmt.Sprintf(
 			"nothing was written: lock %s is not held with token %d any more, and the next holder goes on with the value. "+
@@ -270,94 +290,3 @@ func (l *listValuesCommand) Run(ctx context.Context, c *call) error {
 
 // shownOfValue is how many characters of a value a table shows.
 const shownOfValue = 40
-
-// exportCommand is `sidelock value export`.
-type exportCommand struct{ valuesFlags }
-
-// Run prints what `sidelock value list --output json` prints.
-func (e *exportCommand) Run(ctx context.Context, c *call) error {
-	all, err := e.read(ctx, c)
-	if err == nil {
-		c.out.json(api.ValueList{Values: all})
-	}
-	return err
-}
-
-const importHelp = `Write the values of an export, which come from the standard input:
-
-  sidelock value export > values
-  sidelock value import --server http://other:5625 < values
-
-A value that was written after the one in the export stays, unless --overwrite
-is given.`
-
-// importCommand is `sidelock value import`.
-type importCommand struct {
-	Overwrite bool `flag:"overwrite" help:"Also replace values that were written after those in the export."`
-	connection
-}
-
-// Run checks all values before it writes the first one.
-func (i *importCommand) Run(ctx context.Context, c *call) error {
-	var export api.ValueList
-	decoder := json.NewDecoder(c.stdin)
-	err := decoder.Decode(&export)
-	if err == nil && decoder.More() {
-		err = errors.New("it goes on after the first export")
-	}
-	for _, v := range export.Values {
-		if v.Value == nil && v.Base64 == nil {
-			err = errors.Join(err, fmt.Errorf("%s has no value", v.Name))
-		}
-		if f := cmp.Or(lease.ValidName(v.Name), lease.ValidData(string(v.Data()))); f != nil {
-			err = errors.Join(err, errors.New(f.Detail))
-		}
-	}
-	if err == nil && export.Values == nil {
-		err = errors.New("it has no values")
-	}
-	if err != nil {
-		return fmt.Errorf("nothing was written: the standard input is no output of `sidelock value export`: %v", err)
-	}
-	cl, err := i.connect(ctx, c)
-	if err != nil {
-		return err
-	}
-	written := 0
-	for _, v := range export.Values {
-		wrote, err := i.write(ctx, cl, &v)
-		switch {
-		case err != nil:
-			return fmt.Errorf("%s: %w; %s written before, and the same command goes on from there", v.Name, err,
-				plural(written, "value"))
-		case wrote:
-			written++
-		default:
-			c.out.line("%s: kept, because it was written after the export, by a job or an earlier import; "+
-				"--overwrite replaces it", v.Name)
-		}
-	}
-	c.out.line("%s written", plural(written, "value"))
-	return nil
-}
-
-// write writes a value. It returns false if that is newer here.
-func (i *importCommand) write(ctx context.Context, cl *admin.Admin, v *api.Value) (bool, error) {
-	for {
-		here, err := cl.GetValue(ctx, v.Name)
-		if err != nil {
-			return false, err
-		}
-		now := orZero(here)
-		if here != nil && string(now.Data()) == string(v.Data()) {
-			return true, nil // as after an import that was interrupted
-		}
-		if now.WrittenAt.After(v.WrittenAt) && !i.Overwrite {
-			return false, nil
-		}
-		_, err = cl.PutValue(ctx, v.Name, v.Data(), admin.Condition{Version: &now.Version})
-		if errorCode(err) != api.ValueChanged {
-			return err == nil, err
-		}
-	}
-}

@@ -31,6 +31,9 @@ func (c *Client) Campaign(ctx context.Context, election, value string, o HoldOpt
 
 // SetValue changes the value that observers see. It retries until it has an answer, ctx ends, or
 // the leadership ends. An error does not end the leadership.
+//
+// Candidates' values have no version. If an attempt timed out, it can still reach the cluster after a
+// later SetValue and replace that value. Use [Leadership.Save] for data that must not go back.
 func (l *Leadership) SetValue(ctx context.Context, value string) error {
 	ctx, cancel := during(ctx, l.work)
 	defer cancel()

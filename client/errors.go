@@ -36,7 +36,8 @@ var (
 	ErrUnavailable = errors.New("unavailable")
 	// ErrOutcomeUnknown means that the call may have had its effect. A sidecar said so, or the
 	// connection broke or the context ended before there was an answer. A lease that nobody uses
-	// expires.
+	// expires. Test for it first: the error also matches the result of the last attempt, such as
+	// [ErrStaleToken], which the call's own earlier attempt may have caused.
 	ErrOutcomeUnknown = errors.New("the call may have had its effect")
 	// ErrTooMany means that a limit of the sidecar or its group is reached (429).
 	ErrTooMany = errors.New("too many at once")
@@ -62,6 +63,7 @@ type Error struct {
 	Detail     string        // what to do, for people
 	Holders    []Holder      // who has the lock, without metadata
 	Version    uint64        // present version of a value that has changed; 0: there is none
+	Deleted    bool          // the value was deleted during the caller's grant, and Version is that of the deletion
 	RetryAfter time.Duration // that the sidecar asked for
 
 	call, title string // for the text
@@ -136,7 +138,7 @@ func invalid(call, code, detail string) *Error {
 // refusal returns the Error for a problem document. It leaves out the lease ID, which is a secret.
 func refusal(call string, p api.Problem) *Error {
 	e := &Error{Code: p.Code, Status: p.Status, Reason: p.Reason, Why: p.Why, Detail: p.Detail, Version: p.Version,
-		call: call, title: p.Title}
+		Deleted: p.Deleted, call: call, title: p.Title}
 	if p.EndedAgo != nil {
 		e.endedAgo = p.EndedAgo.Duration()
 	}

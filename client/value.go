@@ -29,11 +29,14 @@ func (g *grant) Load(ctx context.Context) ([]byte, error) {
 // Save stores up to 32 KiB for the next holder of this name, in place of what was saved before. If data is
 // nil, it deletes that.
 //
-// The group writes only while this grant holds the name. After a loss, Save returns the [*LostError] and
-// changes nothing, and after Release [ErrReleased]. During an outage it retries until ctx ends or the name
-// is lost. If a signal ends the context of the work, Save still works until Release.
+// The cluster accepts the write only while this grant holds the name. After a loss, Save returns the
+// [*LostError], and after Release [ErrReleased]. During an outage it retries until ctx is done or the name
+// is lost. If a signal cancels the context of the work, Save still works until Release.
+//
+// After an error the value is unchanged, unless the error also matches [ErrOutcomeUnknown]: an attempt
+// whose response was lost may then have written it, while the grant still held the name.
 func (g *grant) Save(ctx context.Context, data []byte) error {
-	for {
+	for unknown := false; ; {
 		// Each write names the version that it replaces. So a late copy of it cannot undo the next one.
 		version := g.version.Load()
 		p := url.Values{"token": {strconv.FormatUint(g.token, 10)}, "version": {strconv.FormatUint(version, 10)}}
@@ -43,12 +46,15 @@ func (g *grant) Save(ctx context.Context, data []byte) error {
 			p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
 		}
 		err := g.callHeld(ctx, "save", method, p, &stored)
+		unknown = unknown || errors.Is(err, ErrOutcomeUnknown)
 		if refused, ok := errors.AsType[*Error](err); ok && refused.Code == api.ValueChanged && refused.Version != version {
 			g.version.Store(refused.Version)
 			continue
 		}
 		if err == nil {
 			g.version.Store(stored.Version)
+		} else if unknown {
+			err = markOutcomeUnknown(err)
 		}
 		return err
 	}
@@ -77,14 +83,18 @@ func (g *grant) callHeld(ctx context.Context, verb, method string, parameters ur
 		r.query = parameters
 	}
 	err := g.c.do(ctx, &r, answer, g.left(g.c.now()))
+	if err == nil {
+		return nil
+	}
+	unknown := errors.Is(err, ErrOutcomeUnknown)
 	if errors.Is(err, ErrStaleToken) {
 		err = g.lostError(reasonExpired, "")
 		g.stop(err)
 	}
-	if err == nil {
-		return nil
+	if err = cmp.Or(g.notHeld(), err); unknown {
+		return markOutcomeUnknown(err)
 	}
-	return cmp.Or(g.notHeld(), err)
+	return err
 }
 
 // notHeld returns the [*LostError] or [ErrReleased] if the name is not held any more, and nil otherwise.

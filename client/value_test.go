@@ -102,3 +102,19 @@ func TestSave_NoRoom_ReturnsAtOnce(t *testing.T) {
 		s.quiet()
 	})
 }
+
+// The first attempt may have been applied just before the lock was lost.
+func TestSave_ResponseLostThenRejected_OutcomeIsUnknown(t *testing.T) {
+	for code, status := range map[string]int{"stale_token": 412, "values_full": 429} {
+		in(t, func(t *testing.T, s *sidecar) {
+			l, _ := s.holding(background, s.client(), LockOptions{})
+			done := saving(l, "row 4")
+			s.wantPut("row 4", 0).abort()
+			s.wantPut("row 4", 0).refuse(412, "value_changed", `"version":40`)
+			s.wantPut("row 4", 40).refuse(status, code)
+			if err := <-done; !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrLost) != (code == "stale_token") {
+				t.Errorf("%s: %v", code, err)
+			}
+		})
+	}
+}

@@ -146,7 +146,8 @@ func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 }
 
 // ForceRelease ends the grant with this token, which belongs to another holder. reason is shown to
-// that holder. [client.ErrStaleToken] means that the token is not current.
+// that holder. [client.ErrStaleToken] means that the token is not current. If the error also matches
+// [client.ErrOutcomeUnknown], an earlier attempt of this call may have ended the grant.
 //
 // The call is for administrators. Without API keys it works only on the admin socket in the
 // sidecar's data directory (unix:///…/admin.sock), and returns [client.ErrForbidden] elsewhere.
@@ -230,20 +231,35 @@ func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 }
 
 // PutValue writes the value of a lock, and returns its new version.
+//
+// An error that matches [client.ErrOutcomeUnknown] means that the value may have been written, even if
+// it also reports a failed condition. See [client.Client.Call] for the conditions that allow a retry.
 func (a *Admin) PutValue(ctx context.Context, name string, data []byte, only Condition) (uint64, error) {
 	p := only.parameters()
 	p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
-	stored, err := call[api.ValueStored](ctx, a, http.MethodPut, valuePath(name), p)
+	stored, err := changeValue[api.ValueStored](ctx, a, http.MethodPut, name, p)
 	if err != nil {
 		return 0, err
 	}
 	return stored.Version, nil
 }
 
-// DeleteValue deletes the value of a lock. It succeeds if there is none.
+// DeleteValue deletes the value of a lock. It succeeds if there is none. Errors are as for [Admin.PutValue].
 func (a *Admin) DeleteValue(ctx context.Context, name string, only Condition) error {
-	_, err := call[api.ValueDeleted](ctx, a, http.MethodDelete, valuePath(name), only.parameters())
+	_, err := changeValue[api.ValueDeleted](ctx, a, http.MethodDelete, name, only.parameters())
 	return err
+}
+
+// changeValue writes or deletes a value. Version 0 stands for any missing value, so if the value was deleted
+// during the caller's grant, it repeats the request with the version of that deletion.
+func changeValue[T any](ctx context.Context, a *Admin, method, name string, p url.Values) (*T, error) {
+	resp, err := call[T](ctx, a, method, valuePath(name), p)
+	rejected, ok := errors.AsType[*client.Error](err)
+	if !ok || !rejected.Deleted || p.Get("version") != "0" || errors.Is(err, client.ErrOutcomeUnknown) {
+		return resp, err
+	}
+	p.Set("version", strconv.FormatUint(rejected.Version, 10))
+	return call[T](ctx, a, method, valuePath(name), p)
 }
 
 // Values returns the values of all locks that have one, like [Admin.Locks]. It ignores o.All.

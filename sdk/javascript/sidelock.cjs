@@ -157,27 +157,34 @@ class Grant {
   async save(data) {
     const encode = () => JSON.stringify({ value_base64: Buffer.from(data).toString("base64") });
     const body = data === undefined || data === null ? undefined : encode();
+    let unknown = false;
     for (let status = 0; status !== 200;) {
       // The version that it replaces keeps a late copy of the call from undoing the next one.
       const query = `?token=${this.token}&version=${this.version}`;
-      const answer = await this.ask(body ? "PUT" : "DELETE", query, body);
+      const answer = await this.ask(body ? "PUT" : "DELETE", query, body, () => { unknown = true; }).catch((error) => {
+        if (unknown) error.message += "; an earlier attempt may have saved the value";
+        throw error;
+      });
       ({ status } = answer);
       this.version = JSON.parse(answer.data).version ?? 0;
     }
   }
 
   // ask makes a call for what is saved. It returns an answer of 200, no_value or value_changed.
-  async ask(method, query, body) {
+  // It calls onUnknown for each attempt that may have taken effect.
+  async ask(method, query, body, onUnknown) {
     for (;; await sleep(LOOK)) {
       if (this.lost || this.over) throw this.loss();
       let answer, refusal;
       try {
         answer = await call(this.server, this.key, method, `/v1/values/${this.which.name}${query}`, body);
         refusal = answer.status === 200 ? {} : JSON.parse(answer.data);
-      } catch {
+      } catch (error) {
+        if (error.code !== "ECONNREFUSED") onUnknown?.();
         continue; // until a sidecar answers, or the lock is lost
       }
       const { code, detail, retryable } = refusal;
+      if (code === "outcome_unknown") onUnknown?.();
       if (answer.status === 200 || ["no_value", "value_changed"].includes(code)) return answer;
       if (code === "stale_token") {
         this.lost ??= "expired";

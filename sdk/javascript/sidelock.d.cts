@@ -29,7 +29,10 @@ export type Work<T> = (signal: AbortSignal, token: number, saved: Saved) => T | 
 export interface Saved {
   /** Returns what a holder of this name has saved, if anything. */
   load(): Promise<Buffer | undefined>;
-  /** Replaces that, or deletes it if data is undefined. If the lock is lost, it changes nothing and rejects with Lost. */
+  /**
+   * Replaces that, or deletes it if data is undefined. If the lock is lost, it rejects with Lost. Nothing is written
+   * after the loss, but an attempt whose response was lost may have succeeded before it. The error message says so.
+   */
   save(data?: string | Uint8Array): Promise<void>;
 }
 
@@ -56,5 +59,5 @@ export class Held extends Error {
 }
 /** The lock was lost before the end of the work, which may be half done. */
 export class Lost extends Error {}
-/** No sidecar answered, or its group has no majority. Nothing is locked. */
+/** No sidecar answered, or there is no quorum. A grant that arrived unnoticed expires by itself. */
 export class Unavailable extends Error {}

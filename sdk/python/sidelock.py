@@ -72,7 +72,7 @@ class Lost(Exception):
 
 
 class Unavailable(Exception):
-    """No sidecar answered, or its group has no majority. Nothing is locked."""
+    """No sidecar answered, or there is no quorum. A grant that arrived unnoticed expires by itself."""
 
 
 class Interrupted(KeyboardInterrupt):
@@ -266,30 +266,43 @@ class Grant:
     def save(self, data):
         """Saves up to 32 KiB, bytes or text, for the next holder of this name. None deletes them.
 
-        If the lock is lost, it changes nothing and raises Lost.
+        If the lock is lost, it raises Lost. Nothing is written after the loss, but an attempt whose
+        response was lost may have succeeded before it. The message of any exception says so.
         """
         data = data.encode() if isinstance(data, str) else data
         if not isinstance(data, (bytes, bytearray, memoryview, type(None))):
             raise TypeError(f"{self._of} can save text or bytes, not {data!r}")
         body = None if data is None else {"value_base64": base64.b64encode(data).decode()}
-        status = 0
+        status, unanswered = 0, []
         while status != 200:  # the version that it replaces keeps a late copy from undoing the next
             query = f"?token={self.token}&version={self._version}"
-            status, answer = self._ask("PUT" if body else "DELETE", query, body)
+            try:
+                status, answer = self._ask("PUT" if body else "DELETE", query, body, unanswered.append)
+            except (Lost, PermissionError, ValueError) as error:
+                if unanswered:
+                    error.args = (f"{error}; an earlier attempt may have saved the value",)
+                raise
             self._version = json.loads(answer).get("version", 0)
 
-    def _ask(self, method, query, body=None):
-        """Makes a call for what is saved. It returns an answer of 200, no_value or value_changed."""
+    def _ask(self, method, query, body=None, on_unknown=lambda cause: None):
+        """Makes a call for what is saved. It returns an answer of 200, no_value or value_changed.
+
+        It calls on_unknown for each attempt that may have taken effect.
+        """
         path = f"{_prefix(self._of.server)}/v1/values/{self.name}{query}"
         while True:
             self.check()
             try:
                 status, answer = _call(self._of, method, path, body)
                 refusal = {} if status == 200 else json.loads(answer)
-            except (OSError, ValueError, http.client.HTTPException):
+            except (OSError, ValueError, http.client.HTTPException) as error:
+                if not isinstance(error, ConnectionRefusedError):
+                    on_unknown(str(error))
                 time.sleep(LOOK)
                 continue
             code = refusal.get("code")
+            if code == "outcome_unknown":
+                on_unknown(code)
             if status == 200 or code in ("no_value", "value_changed"):
                 return status, answer
             if code == "stale_token":

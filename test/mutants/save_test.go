@@ -8,5 +8,5 @@ var saveBugs = []mutant{
 	{"save: a full group is asked again and again", "client/retry.go", " && errorCode(err) != api.ValuesFull", " && errorCode(err) != api.ValueChanged", "./client", "TestSave_NoRoom"},
 	{"value: a script writes without its token", "cli/value.go", "	for _, held := range strings.Fields(c.env[heldVar])", "	return 0, nil\n	for _, held := range strings.Fields(c.env[heldVar])", "./cli", "TestValue_UnderALock"},
 	{"value: an outer lock is written without its token", "cli/value.go", "parts[1] == lock", "false", "./cli", "TestValue_UnderALock"},
-	{"value: import replaces newer values", "cli/value.go", "&& !i.Overwrite", "&& false", "./cli", "TestValue_ExportImport"},
+	{"value: import replaces newer values", "cli/value_export.go", "&& !i.Overwrite", "&& false", "./cli", "TestValue_ExportImport"},
 }

@@ -5,6 +5,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.RandomAccessFile;
 import java.io.UncheckedIOException;
+import java.net.ConnectException;
 import java.net.HttpURLConnection;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
@@ -68,7 +69,7 @@ public final class Sidelock implements AutoCloseable {
         Lost(String text) { super(text); }
     }
 
-    /** No sidecar answered, or its group has no majority. Nothing is locked. */
+    /** No sidecar answered, or there is no quorum. A grant that arrived unnoticed expires by itself. */
     public static final class Unavailable extends RuntimeException {
         Unavailable(String text) { super(text); }
     }
@@ -165,21 +166,28 @@ public final class Sidelock implements AutoCloseable {
 
     /** Returns what a holder of this name has saved; null if there is nothing. */
     public byte[] load() {
-        var answer = ask("GET", "?raw=true", null);
+        var answer = ask("GET", "?raw=true", null, new StringBuilder());
         return answer.status == 200 ? answer.data : null;
     }
 
     /**
      * Saves up to 32 KiB for the next holder of this name. Null deletes what is saved.
      *
-     * @throws Lost if the lock is lost; then nothing has changed
+     * @throws Lost if the lock is lost. Nothing is written after the loss, but an attempt whose response
+     *     was lost may have succeeded before it. The message of any exception says so.
      */
     public void save(byte[] data) {
         boolean some = data != null;
         var body = some ? "{\"value_base64\":\"" + Base64.getEncoder().encodeToString(data) + "\"}" : null;
+        var caveat = new StringBuilder();
         for (int status = 0; status != 200; ) {
             // The version that it replaces keeps a late copy of the call from undoing the next one.
-            var answer = ask(some ? "PUT" : "DELETE", "?token=" + token + "&version=" + version, body);
+            Answer answer;
+            try {
+                answer = ask(some ? "PUT" : "DELETE", "?token=" + token + "&version=" + version, body, caveat);
+            } catch (Lost e) {
+                throw new Lost(e.getMessage() + caveat);
+            }
             status = answer.status;
             version = number(answer.text(), "version");
         }
@@ -189,24 +197,32 @@ public final class Sidelock implements AutoCloseable {
         String text() { return new String(data, StandardCharsets.UTF_8); }
     }
 
-    /** Makes a call for what is saved. It returns an answer of 200, no_value or value_changed. */
-    private Answer ask(String method, String query, String body) {
+    private static final String MAYBE_SAVED = "; an earlier attempt may have saved the value";
+
+    /**
+     * Makes a call for what is saved. It returns an answer of 200, no_value or value_changed. It fills
+     * caveat once a write may have taken effect.
+     */
+    private Answer ask(String method, String query, String body, StringBuilder caveat) {
+        boolean writes = !method.equals("GET");
         for (;; pause(LOOK)) {
             check();
             Answer answer;
             try {
                 answer = Pipe.call(server, method, "/v1/values/" + name + query, body);
             } catch (IOException e) {
+                if (writes && caveat.isEmpty() && !(e instanceof ConnectException)) caveat.append(MAYBE_SAVED);
                 continue; // until a sidecar answers, or the lock is lost
             }
             var code = answer.status == 200 ? "" : text(answer.text(), "code");
             if (answer.status == 200 || List.of("no_value", "value_changed").contains(code)) return answer;
+            if (code.equals("outcome_unknown") && caveat.isEmpty()) caveat.append(MAYBE_SAVED);
             if (code.equals("stale_token")) {
                 if (lost == null) lost = "expired";
                 throw loss();
             }
             if (!answer.text().contains("\"retryable\":true") || code.equals("values_full")) {
-                throw new IllegalArgumentException(what + ": " + text(answer.text(), "detail"));
+                throw new IllegalArgumentException(what + ": " + text(answer.text(), "detail") + caveat);
             }
         }
     }

@@ -1,0 +1,108 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/lease"
+)
+
+// exportCommand is `sidelock value export`.
+type exportCommand struct{ valuesFlags }
+
+// Run prints what `sidelock value list --output json` prints.
+func (e *exportCommand) Run(ctx context.Context, c *call) error {
+	all, err := e.read(ctx, c)
+	if err == nil {
+		c.out.json(api.ValueList{Values: all})
+	}
+	return err
+}
+
+const importHelp = `Write the values of an export, which come from the standard input:
+
+  sidelock value export > values
+  sidelock value import --server http://other:5625 < values
+
+A value that was written after the one in the export stays, unless --overwrite
+is given.`
+
+// importCommand is `sidelock value import`.
+type importCommand struct {
+	Overwrite bool `flag:"overwrite" help:"Also replace values that were written after those in the export."`
+	connection
+}
+
+// Run checks all values before it writes the first one.
+func (i *importCommand) Run(ctx context.Context, c *call) error {
+	var export api.ValueList
+	decoder := json.NewDecoder(c.stdin)
+	err := decoder.Decode(&export)
+	if err == nil && decoder.More() {
+		err = errors.New("it goes on after the first export")
+	}
+	for _, v := range export.Values {
+		if v.Value == nil && v.Base64 == nil {
+			err = errors.Join(err, fmt.Errorf("%s has no value", v.Name))
+		}
+		if f := cmp.Or(lease.ValidName(v.Name), lease.ValidData(string(v.Data()))); f != nil {
+			err = errors.Join(err, errors.New(f.Detail))
+		}
+	}
+	if err == nil && export.Values == nil {
+		err = errors.New("it has no values")
+	}
+	if err != nil {
+		return fmt.Errorf("nothing was written: the standard input is no output of `sidelock value export`: %v", err)
+	}
+	cl, err := i.connect(ctx, c)
+	if err != nil {
+		return err
+	}
+	written := 0
+	for _, v := range export.Values {
+		wrote, err := i.write(ctx, cl, &v)
+		switch {
+		case errors.Is(err, client.ErrOutcomeUnknown):
+			return unknownOutcome("%s: %s; %s written before it; repeat the command to continue", v.Name, plainError(err),
+				plural(written, "value"))
+		case err != nil:
+			return fmt.Errorf("%s: %w; %s written before, and the same command goes on from there", v.Name, err,
+				plural(written, "value"))
+		case wrote:
+			written++
+		default:
+			c.out.line("%s: kept, because it was written after the export, by a job or an earlier import; "+
+				"--overwrite replaces it", v.Name)
+		}
+	}
+	c.out.line("%s written", plural(written, "value"))
+	return nil
+}
+
+// write writes a value. It returns false if that is newer here.
+func (i *importCommand) write(ctx context.Context, cl *admin.Admin, v *api.Value) (bool, error) {
+	for {
+		here, err := cl.GetValue(ctx, v.Name)
+		if err != nil {
+			return false, err
+		}
+		now := orZero(here)
+		if here != nil && string(now.Data()) == string(v.Data()) {
+			return true, nil // as after an import that was interrupted
+		}
+		if here != nil && !now.WrittenAt.Before(v.WrittenAt) && !i.Overwrite {
+			return false, nil
+		}
+		_, err = cl.PutValue(ctx, v.Name, v.Data(), admin.Condition{Version: &now.Version})
+		if errorCode(err) != api.ValueChanged {
+			return err == nil, err
+		}
+	}
+}
