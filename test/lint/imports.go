@@ -66,6 +66,7 @@ var directions = []direction{
 	{"tools/...", []string{"cli"}},
 	{"test/kubernetes/work", nil},
 	{"test/kubernetes/probe", []string{"client", "test/kubernetes/work"}},
+	{"test/support/linearizability", []string{"api"}},
 	{"bench/...", []string{"bench/...", "client", "api"}},
 	{"test/...", []string{"test/...", "internal/...", "cli/...", "httpapi/...", "raftnode/...", "metrics", "client/...", "api",
 		"lease/...", "internal/reload"}},
@@ -93,6 +94,7 @@ var confined = []direction{
 	{"github.com/tidwall/btree/...", []string{"lease/..."}},
 	{"github.com/prometheus/client_golang/...", []string{"metrics", "cli/...", "server"}},
 	{"github.com/spf13/cobra/...", []string{"cli/...", "tools/manpages"}},
+	{"github.com/anishathalye/porcupine/...", []string{"test/support/linearizability"}},
 }
 
 // matches says whether path is pattern, or below it if pattern ends in /...

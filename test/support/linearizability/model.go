@@ -1,0 +1,202 @@
+package linearizability
+
+import (
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// state is the sequential model of one lock and its value.
+type state struct {
+	lease      string        // of the holder; empty if the lock is free
+	token      sequence      // of the current or most recent grant
+	forced     bool          // the grant was force-released, but the lock is not free yet
+	validUntil time.Duration // the lease cannot expire before this time
+	lastExpiry time.Duration // the earliest time at which the most recent expiry can have happened
+
+	data               string   // empty if there is no value
+	version            sequence // of the most recent write or deletion
+	deletedDuringGrant bool     // the value was deleted after the current grant began
+}
+
+// sequence is a strictly increasing number, namely a token or a version. After a request whose response
+// did not report the new number, only a lower bound is known until a later response reveals it.
+type sequence struct {
+	n     uint64
+	exact bool // if false, the number is greater than n
+}
+
+// advance moves on to a greater number that is not known yet.
+func (s *sequence) advance() { s.exact = false }
+
+// observe reports whether the number can be n. If it can, it is n from now on.
+func (s *sequence) observe(n uint64) bool {
+	if !s.exact && n > s.n {
+		s.n, s.exact = n, true
+	}
+	return s.exact && s.n == n
+}
+
+// successors returns every state that can follow op. It returns none if op is impossible in s.
+func (s state) successors(op *Operation) []state {
+	if op.deadline() < s.lastExpiry {
+		return nil
+	}
+	candidates := []state{s}
+	if s.lease != "" && op.deadline() >= s.validUntil {
+		expired := s
+		expired.lastExpiry = max(s.lastExpiry, s.validUntil)
+		expired.free()
+		candidates = append(candidates, expired)
+	}
+	var next []state
+	if op.Response.Unknown {
+		next = append(next, s) // the request was lost or rejected
+	}
+	for _, candidate := range candidates {
+		if candidate.apply(op) {
+			next = append(next, candidate)
+		}
+	}
+	return next
+}
+
+// apply updates s and reports whether the response is possible. It treats an unknown outcome as a success.
+// If it returns false, s must be discarded.
+func (s *state) apply(op *Operation) bool {
+	req, resp := &op.Request, op.Response
+	if resp.Unknown {
+		resp = Response{Unknown: true}
+	}
+	switch req.Kind {
+	case Acquire:
+		return s.acquire(req, &resp, op.Sent)
+	case Renew:
+		return s.renew(req, &resp, op.Sent)
+	case Release:
+		return s.release(req, &resp)
+	case ForceRelease:
+		return s.forceRelease(req, &resp)
+	case Get:
+		return s.get(&resp)
+	case Put, Delete:
+		return s.write(req, &resp)
+	}
+	return false
+}
+
+func (s *state) free() {
+	s.lease, s.forced, s.validUntil, s.deletedDuringGrant = "", false, 0, false
+}
+
+// held reports whether the lock has a holder that may still renew it and write with its token.
+func (s *state) held() bool { return s.lease != "" && !s.forced }
+
+func (s *state) acquire(req *Request, resp *Response, sent time.Duration) bool {
+	if resp.Code != "" {
+		return resp.Code == api.LockHeld && s.lease != "" && s.token.observe(resp.Token)
+	}
+	if s.lease != "" {
+		return false
+	}
+	s.lease, s.deletedDuringGrant = req.Lease, false
+	s.token.advance()
+	if resp.Unknown {
+		// The sidecar releases a grant whose client has disconnected, so this one can end at any time.
+		return true
+	}
+	s.validUntil = sent + req.TTL
+	return s.token.observe(resp.Token)
+}
+
+func (s *state) renew(req *Request, resp *Response, sent time.Duration) bool {
+	if !s.held() || s.lease != req.Lease {
+		return resp.Code == api.LeaseEnded
+	}
+	if resp.Unknown {
+		return true
+	}
+	s.validUntil = max(s.validUntil, sent+req.TTL)
+	return resp.Code == "" && s.token.observe(resp.Token)
+}
+
+func (s *state) release(req *Request, resp *Response) bool {
+	if s.lease != req.Lease {
+		return resp.Code == "" || resp.Code == api.LeaseEnded // a repeated release succeeds
+	}
+	s.free()
+	return resp.Code == ""
+}
+
+func (s *state) forceRelease(req *Request, resp *Response) bool {
+	if resp.Code != "" {
+		return resp.Code == api.StaleToken && (s.lease == "" || s.token != sequence{req.Token, true})
+	}
+	if s.lease == "" || !s.token.observe(req.Token) {
+		return false
+	}
+	s.forced = true
+	if req.Immediate {
+		s.free()
+	}
+	return true
+}
+
+func (s *state) get(resp *Response) bool {
+	if s.data == "" {
+		return resp.Code == api.NoValue
+	}
+	if resp.Code != "" || resp.Data != s.data || !s.version.observe(resp.Version) {
+		return false
+	}
+	if s.lease == "" {
+		return resp.Token == 0
+	}
+	return s.token.observe(resp.Token) && s.forced == resp.Forced
+}
+
+// write applies a Put or a Delete. The token is checked before the version.
+func (s *state) write(req *Request, resp *Response) bool {
+	if resp.Code == api.StaleToken {
+		return req.Token != 0 && (!s.held() || s.token != sequence{req.Token, true})
+	}
+	if req.Token != 0 && (!s.held() || !s.token.observe(req.Token)) {
+		return false
+	}
+	if resp.Code != "" {
+		return resp.Code == api.ValueChanged && req.IfVersion != nil && *req.IfVersion != resp.Version &&
+			s.hasVersion(resp.Version, req, resp)
+	}
+	if req.IfVersion != nil && !s.hasVersion(*req.IfVersion, req, resp) {
+		return false
+	}
+	if req.Kind == Delete {
+		if s.data != "" {
+			s.data, s.deletedDuringGrant = "", s.lease != ""
+			s.version.advance()
+		}
+		return true
+	}
+	s.data, s.deletedDuringGrant = req.Data, false
+	s.version.advance()
+	return resp.Unknown || s.version.observe(resp.Version)
+}
+
+// hasVersion reports whether version can be the one that the condition of req was compared with.
+func (s *state) hasVersion(version uint64, req *Request, resp *Response) bool {
+	if s.data == "" {
+		return s.missingValueHasVersion(version, req, resp)
+	}
+	return s.version.observe(version)
+}
+
+// missingValueHasVersion is hasVersion for a lock without a value. For a request without a token, a missing
+// value has version 0. For a request with a token, the model accepts either 0 or the version of the
+// deletion, so a write with version=0 may succeed or fail with value_changed. A write that expects any
+// other version may succeed only if the value was deleted during the grant.
+func (s *state) missingValueHasVersion(version uint64, req *Request, resp *Response) bool {
+	if req.Token == 0 || version == 0 {
+		return version == 0
+	}
+	return (s.deletedDuringGrant || resp.Code == api.ValueChanged) && s.version.observe(version)
+}
