@@ -20,6 +20,7 @@
 //   - The transcripts of docs/api.md: docs, transcript.
 //   - What clients of each release send: conversation, conversation_repeat.
 //   - A random run of everything at once: random, worker, history. The flag -chaos makes it longer.
+//   - Locks and values under random faults, checked with Porcupine: linearizability. It also follows -chaos.
 //   - Times in docs/decide.md and docs/comparison.md: tables.
 //   - Disks that fail, fill up or hang: disk. Programs that are killed at each of their writes:
 //     crash_points. Both need strace.

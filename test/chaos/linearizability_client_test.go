@@ -1,0 +1,205 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/linearizability"
+)
+
+const (
+	modelTTL            = time.Second
+	modelRequestTimeout = 1500 * time.Millisecond
+
+	// The clients move on to new names at this interval, because the cost of the check grows exponentially
+	// with the number of unknown outcomes in one history.
+	nameRotationInterval = 4 * time.Second
+)
+
+// isNeverReleased reports whether clients let their leases on this lock expire instead of releasing them.
+func isNeverReleased(name string) bool { return strings.HasSuffix(name, "-expiring") }
+
+// modelClient sends random requests to one sidecar and records them for the linearizability check.
+type modelClient struct {
+	t    *testing.T
+	id   int
+	node *chaos.Node
+	rng  *mathrand.Rand
+	log  *operationLog
+
+	// A read-only client keeps reading from a partitioned sidecar while the others wait for their writes.
+	readOnly bool
+	writes   int
+}
+
+// lockView is what a client has learned about one name. The client keeps using it after it has become stale.
+type lockView struct {
+	lease       string // of the client's last grant
+	ownToken    uint64 // of the client's last grant
+	holderToken uint64 // of the last holder that a response reported
+	version     uint64 // the last version that a response reported
+}
+
+func (c *modelClient) run(ctx context.Context) {
+	views := map[string]lockView{}
+	for ctx.Err() == nil {
+		name := fmt.Sprintf("lock-%04d", c.log.elapsed()/nameRotationInterval)
+		if c.rng.IntN(3) == 0 {
+			name += "-expiring"
+		}
+		view := views[name]
+		req := c.nextRequest(name, view)
+		if resp, recorded := c.do(name, req); recorded && !resp.Unknown {
+			view.update(name, req, resp)
+			views[name] = view
+		}
+		pause(ctx, time.Duration(c.rng.IntN(16))*time.Millisecond)
+	}
+}
+
+func (v *lockView) update(name string, req linearizability.Request, resp linearizability.Response) {
+	if resp.Token != 0 {
+		v.holderToken = resp.Token
+	}
+	switch req.Kind {
+	case linearizability.Acquire:
+		if resp.Code == "" {
+			v.lease, v.ownToken = req.Lease, resp.Token
+		}
+	case linearizability.Renew:
+		if isNeverReleased(name) {
+			v.lease = "" // further renewals would keep the lease from expiring
+		}
+	case linearizability.Get, linearizability.Put, linearizability.Delete:
+		if resp.Code != api.StaleToken {
+			v.version = resp.Version
+		}
+	}
+}
+
+func (c *modelClient) nextRequest(name string, view lockView) linearizability.Request {
+	switch n := c.rng.IntN(100); {
+	case c.readOnly || n < 15:
+	case n < 32:
+		return linearizability.Request{Kind: linearizability.Acquire, Lease: rand.Text(), TTL: modelTTL}
+	case n < 42:
+		if view.lease != "" {
+			return linearizability.Request{Kind: linearizability.Renew, Lease: view.lease, TTL: modelTTL}
+		}
+	case n < 54:
+		if view.lease != "" && !isNeverReleased(name) {
+			return linearizability.Request{Kind: linearizability.Release, Lease: view.lease}
+		}
+	case n < 57:
+		if view.holderToken != 0 && !isNeverReleased(name) {
+			return linearizability.Request{Kind: linearizability.ForceRelease, Token: view.holderToken,
+				Immediate: c.rng.IntN(2) == 0}
+		}
+	default:
+		return c.nextWrite(view)
+	}
+	return linearizability.Request{Kind: linearizability.Get}
+}
+
+func (c *modelClient) nextWrite(view lockView) linearizability.Request {
+	req := linearizability.Request{Kind: linearizability.Delete}
+	if c.rng.IntN(10) < 7 {
+		c.writes++
+		req.Kind, req.Data = linearizability.Put, fmt.Sprintf("%d-%d", c.id, c.writes)
+	}
+	req.Token = []uint64{0, view.ownToken, view.holderToken}[c.rng.IntN(3)]
+	req.IfVersion = []*uint64{nil, nil, new(uint64(0)), &view.version, &view.version}[c.rng.IntN(5)]
+	return req
+}
+
+// mustRead reads the value until it gets a response.
+func (c *modelClient) mustRead(name string) {
+	chaos.Until(c.t, 30*time.Second, "a read of "+name, func() error {
+		if _, recorded := c.do(name, linearizability.Request{Kind: linearizability.Get}); !recorded {
+			return errors.New("the sidecar is unavailable")
+		}
+		return nil
+	})
+}
+
+// do sends a request and records it, unless the request must have had no effect and returned no data.
+func (c *modelClient) do(name string, req linearizability.Request) (resp linearizability.Response, recorded bool) {
+	a := c.send(name, req)
+	switch {
+	case a.Status == http.StatusServiceUnavailable, a.Status == http.StatusTooManyRequests,
+		errors.Is(a.Err, syscall.ECONNREFUSED), errors.Is(a.Err, syscall.ENOENT):
+		return resp, false
+	case a.Err != nil, a.Status == http.StatusGatewayTimeout:
+		if req.Kind == linearizability.Get {
+			return resp, false
+		}
+		resp.Unknown = true
+	default:
+		resp = c.parseResponse(a)
+	}
+	c.log.add(name, linearizability.Operation{Client: c.id, Request: req, Response: resp,
+		Sent: a.Sent.Sub(c.log.start), Received: a.Got.Sub(c.log.start)})
+	return resp, true
+}
+
+// valuePadding makes a value large enough for the sidecar's separate admission control for large requests.
+var valuePadding = strings.Repeat(".", 8000)
+
+func (c *modelClient) send(name string, req linearizability.Request) chaos.Answer {
+	ctx, cancel := context.WithTimeout(context.Background(), modelRequestTimeout)
+	defer cancel()
+	lock, value := "/v1/locks/"+name, "/v1/values/"+name
+	switch req.Kind {
+	case linearizability.Acquire:
+		return c.node.Ask(ctx, http.MethodPost, lock, "lease", req.Lease, "ttl", req.TTL.String())
+	case linearizability.Renew:
+		return c.node.Ask(ctx, http.MethodPut, lock, "lease", req.Lease)
+	case linearizability.Release:
+		return c.node.Ask(ctx, http.MethodDelete, lock, "lease", req.Lease)
+	case linearizability.ForceRelease:
+		return c.node.Admin(http.MethodDelete, fmt.Sprintf("%s/holders/%d", lock, req.Token),
+			"reason", "test", "immediate", fmt.Sprint(req.Immediate))
+	case linearizability.Get:
+		return c.node.Ask(ctx, http.MethodGet, value)
+	}
+	var params []string
+	if req.Token != 0 {
+		params = append(params, "token", fmt.Sprint(req.Token))
+	}
+	if req.IfVersion != nil {
+		params = append(params, "version", fmt.Sprint(*req.IfVersion))
+	}
+	if req.Kind == linearizability.Delete {
+		return c.node.Ask(ctx, http.MethodDelete, value, params...)
+	}
+	if c.writes%4 == 0 {
+		req.Data += valuePadding
+	}
+	return c.node.Ask(ctx, http.MethodPut, value, append(params, "value", req.Data)...)
+}
+
+func (c *modelClient) parseResponse(a chaos.Answer) linearizability.Response {
+	var body struct{ Version uint64 }
+	if err := json.Unmarshal([]byte(a.Raw), &body); err != nil || a.Status >= 300 && a.Body.Code == "" {
+		c.t.Errorf("malformed response: %s", a)
+	}
+	resp := linearizability.Response{Code: a.Body.Code, Token: a.Body.Token, Version: body.Version,
+		Data: strings.Clone(strings.TrimSuffix(a.Body.Value, valuePadding))} // the clone does not retain the padding
+	if holders := a.Body.Holders; len(holders) > 0 {
+		resp.Token, resp.Forced = holders[0].Token, holders[0].Ended != ""
+	}
+	return resp
+}

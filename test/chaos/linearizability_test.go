@@ -1,0 +1,178 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	mathrand "math/rand/v2"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/linearizability"
+)
+
+const linearizabilityTimeout = time.Minute // for checking the history of one name
+
+// TestLinearizability_RandomFaults_HistoryMatchesModel runs clients that use locks and values while sidecars
+// are killed, paused, stopped and partitioned, and checks the history of each name with Porcupine. The flag
+// -chaos sets the duration, and -chaos-seed repeats the random choices, though not the timing.
+func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
+	t.Parallel()
+	seed := uint64(cmp.Or(*chaosSeed, mathrand.Int64()))
+	t.Logf("seed %d", seed)
+	cluster := chaos.StartLinked(t, 3, "--drain-timeout", "1s")
+	log := newOperationLog()
+	firstTerm := term(t, cluster)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer cancel()
+	const clientCount = 9
+	for id := range clientCount {
+		c := &modelClient{t: t, id: id, node: cluster.Nodes[id%len(cluster.Nodes)], log: log,
+			rng: mathrand.New(mathrand.NewPCG(seed, uint64(id))), readOnly: id < len(cluster.Nodes)}
+		clients.Go(func() { c.run(ctx) })
+	}
+	f := &faults{t: t, group: cluster, rng: mathrand.New(mathrand.NewPCG(seed, 1<<32)), done: map[string]int{}}
+	injectRequiredFaults(ctx, f)
+	// On a busy machine, the clients get up to a minute of extra time to reach the minimum counts.
+	for log.elapsed() < *chaosFor || len(log.shortfalls()) > 0 && log.elapsed() < *chaosFor+time.Minute {
+		f.one(ctx)
+	}
+	cancel()
+	clients.Wait()
+	// A final read of every name detects writes that were lost after the clients had moved on to other names.
+	reader := &modelClient{t: t, id: clientCount, node: cluster.Leader(), log: log}
+	for _, name := range slices.Sorted(maps.Keys(log.byName)) {
+		reader.mustRead(name)
+	}
+
+	elections := term(t, cluster) - firstTerm
+	t.Logf("operations: %v", log.counts)
+	t.Logf("%d faults, %d elections: %v", f.total(), elections, f.done)
+	checkLinearizable(t, log)
+	for _, shortfall := range log.shortfalls() {
+		t.Error(shortfall)
+	}
+	if want := max(len(requiredFaults), int(chaosFor.Seconds())/10); f.total() < want {
+		t.Errorf("injected %d faults, want at least %d", f.total(), want)
+	}
+	if elections < 2 {
+		t.Errorf("the faults caused %d elections, want at least 2", elections)
+	}
+}
+
+// requiredFaults are injected in every run, however short it is.
+var requiredFaults = []string{
+	"kill the Raft leader", "kill all", "pause the Raft leader for long", "stop any in order", "isolate the Raft leader",
+}
+
+func injectRequiredFaults(ctx context.Context, f *faults) {
+	for _, i := range f.rng.Perm(len(requiredFaults)) {
+		pause(ctx, f.between(500*time.Millisecond, time.Second))
+		name, available := requiredFaults[i], append(f.toProcesses(ctx), f.toLinks(ctx)...)
+		at := slices.IndexFunc(available, func(k kind) bool { return k.name == name })
+		if at < 0 {
+			f.t.Fatalf("there is no fault named %q", name)
+		}
+		available[at].do()
+		f.done[name]++
+		f.group.AwaitReady()
+	}
+}
+
+// checkLinearizable fails the test at the first history that is not linearizable or cannot be decided.
+func checkLinearizable(t *testing.T, log *operationLog) {
+	t.Helper()
+	start, total := time.Now(), 0
+	for _, name := range slices.Sorted(maps.Keys(log.byName)) {
+		ops := log.byName[name]
+		if err := linearizability.Check(ops, linearizabilityTimeout); err != nil {
+			page := filepath.Join(t.ArtifactDir(), name+".html")
+			t.Errorf("%s (%d operations): %v; run with -artifacts to keep %s", name, len(ops), err, page)
+			if err := linearizability.Visualize(ops, linearizabilityTimeout, page); err != nil {
+				t.Error(err)
+			}
+			return
+		}
+		total += len(ops)
+	}
+	t.Logf("%d histories with %d operations are linearizable; the check took %v", len(log.byName), total,
+		time.Since(start).Round(time.Millisecond))
+}
+
+// operationLog collects the operations of all clients. Its methods are safe for concurrent use.
+type operationLog struct {
+	start time.Time
+
+	mu     sync.Mutex
+	byName map[string][]linearizability.Operation
+	counts map[string]int // by the keys of minimumCounts, among others
+}
+
+func newOperationLog() *operationLog {
+	return &operationLog{start: time.Now(), byName: map[string][]linearizability.Operation{}, counts: map[string]int{}}
+}
+
+func (l *operationLog) elapsed() time.Duration { return time.Since(l.start) }
+
+func (l *operationLog) add(name string, op linearizability.Operation) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.byName[name] = append(l.byName[name], op)
+	kind, outcome := string(op.Request.Kind), op.Response.Outcome()
+	if op.Response.Unknown {
+		l.counts[outcome]++
+		return
+	}
+	l.counts[kind+"/"+outcome]++
+	if outcome != "ok" {
+		return
+	}
+	if op.Request.Token != 0 && op.Request.Kind != linearizability.ForceRelease {
+		l.counts[kind+"/ok/token"]++
+	}
+	if op.Request.IfVersion != nil {
+		l.counts[kind+"/ok/version"]++
+	}
+	if op.Request.Kind == linearizability.Acquire && isNeverReleased(name) && slices.ContainsFunc(l.byName[name],
+		func(other linearizability.Operation) bool {
+			return other.Request.Kind == linearizability.Acquire && other.Response.Outcome() == "ok" &&
+				other.Response.Token != op.Response.Token
+		}) {
+		l.counts["acquire/ok/expiry"]++
+	}
+}
+
+// minimumCounts is the number of operations of each kind and outcome that a run needs for every 20 s of
+// -chaos. Without them, a cluster that rejects every request would pass the check.
+var minimumCounts = map[string]int{
+	"acquire/ok": 20, "acquire/ok/expiry": 2, "acquire/lock_held": 20,
+	"renew/ok": 5, "renew/lease_ended": 5,
+	"release/ok":       20,
+	"force-release/ok": 3, "force-release/stale_token": 3,
+	"get/ok": 100, "get/no_value": 20,
+	"put/ok": 50, "put/ok/token": 20, "put/ok/version": 10, "put/stale_token": 20, "put/value_changed": 20,
+	"delete/ok": 20, "delete/ok/token": 5, "delete/ok/version": 3, "delete/stale_token": 5, "delete/value_changed": 5,
+	"unknown": 1,
+}
+
+// shortfalls describes each count that is below its minimum.
+func (l *operationLog) shortfalls() (found []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(minimumCounts)) {
+		if want := minimumCounts[key] * max(1, int(*chaosFor/(20*time.Second))); l.counts[key] < want {
+			found = append(found, fmt.Sprintf("recorded %d operations of type %s, want at least %d", l.counts[key], key, want))
+		}
+	}
+	return found
+}
