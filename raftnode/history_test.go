@@ -1,10 +1,12 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"runtime"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/test/support/history"
 )
 
 // call is one request of a client and what came of it.
@@ -54,36 +57,34 @@ type read struct {
 	err        error
 }
 
-// term is a time during which a client relied on a grant.
-type term struct {
-	token      lease.Token
-	limit      uint32
-	begin, end time.Time
+// newInterval returns the interval during which a client relies on a grant that it requested with cmd.
+func newInterval(cmd lease.Command, token lease.Token, start, end time.Time) *history.Interval {
+	return &history.Interval{Name: cmd.Name, Holder: string(cmd.Lease), Token: uint64(token), Start: start, End: end,
+		Limit: cmp.Or(int(cmd.Limit), math.MaxInt)} // in a command, 0 means no limit
 }
 
-// history is what all clients saw.
-type history struct {
-	mu    sync.Mutex
-	calls []*call
-	reads []*read
-	terms map[string][]*term
-	safe  map[lease.ID]time.Time // until when holds were told that they hold
-	held  int                    // holds that came to hold
-	marks atomic.Uint64
+// clientHistory is what all clients saw.
+type clientHistory struct {
+	mu        sync.Mutex
+	calls     []*call
+	reads     []*read
+	intervals []*history.Interval
+	safe      map[lease.ID]time.Time // until when holds were told that they hold
+	held      int                    // holds that came to hold
+	marks     atomic.Uint64
 
 	claims []claim                      // what sidecars said of who leads
 	gaveUp map[lease.ID]map[string]bool // the sidecars through which clients gave a lease up
 }
 
-func newHistory() *history {
-	return &history{terms: map[string][]*term{}, safe: map[lease.ID]time.Time{},
-		gaveUp: map[lease.ID]map[string]bool{}}
+func newHistory() *clientHistory {
+	return &clientHistory{safe: map[lease.ID]time.Time{}, gaveUp: map[lease.ID]map[string]bool{}}
 }
 
 // client is one caller; it takes any sidecar.
 type client struct {
 	w     *world
-	h     *history
+	h     *clientHistory
 	name  string
 	rng   *rand.Rand
 	count int
@@ -263,7 +264,7 @@ func (c *client) connect() {
 	if c.rng.IntN(3) == 0 {
 		cmd.Space, cmd.Name = lease.Elections, "election"
 	}
-	var mine *term
+	var mine *history.Interval
 	for range 1 + c.rng.IntN(3) {
 		on, n := c.node()
 		if n == nil {
@@ -280,7 +281,7 @@ func (c *client) connect() {
 		if lost || c.rng.IntN(2) == 0 {
 			if mine != nil {
 				c.h.mu.Lock()
-				mine.end = minTime(mine.end, time.Now())
+				mine.End = minTime(mine.End, time.Now())
 				c.h.mu.Unlock()
 			}
 			h.End(Ending{Release: true, Told: mine != nil, Latest: true})
@@ -292,20 +293,20 @@ func (c *client) connect() {
 }
 
 // follow notes for how long a hold is told that it may be relied upon.
-func (c *client) follow(h *Hold, mine **term, cmd lease.Command, length time.Duration) (lost bool) {
+func (c *client) follow(h *Hold, mine **history.Interval, cmd lease.Command, length time.Duration) (lost bool) {
 	for until := time.Now().Add(length); time.Now().Before(until); {
 		now := h.State()
 		safe := time.Now().Add(now.ValidFor)
 		c.h.mu.Lock()
 		switch {
 		case now.Standing == lease.Holding && *mine == nil:
-			*mine = &term{token: now.Token, limit: cmd.Limit, begin: time.Now(), end: safe}
-			c.h.terms[cmd.Name] = append(c.h.terms[cmd.Name], *mine)
+			*mine = newInterval(cmd, now.Token, time.Now(), safe)
+			c.h.intervals = append(c.h.intervals, *mine)
 			c.h.held++
-		case now.Standing == lease.Holding && (*mine).token != now.Token:
-			c.w.t.Errorf("a hold changed its token from %d to %d", (*mine).token, now.Token)
-		case now.Standing == lease.Holding && safe.After((*mine).end):
-			(*mine).end = safe
+		case now.Standing == lease.Holding && (*mine).Token != uint64(now.Token):
+			c.w.t.Errorf("a hold changed its token from %d to %d", (*mine).Token, now.Token)
+		case now.Standing == lease.Holding && safe.After((*mine).End):
+			(*mine).End = safe
 		}
 		if now.Standing == lease.Holding && safe.After(c.h.safe[cmd.Lease]) {
 			c.h.safe[cmd.Lease] = safe
@@ -324,21 +325,21 @@ func (c *client) follow(h *Hold, mine **term, cmd lease.Command, length time.Dur
 
 // hold renews a while and releases, or just stops.
 func (c *client) hold(cmd lease.Command, got *call) {
-	mine := &term{token: got.out.Token, limit: cmd.Limit, begin: got.back, end: got.back.Add(got.out.ValidFor)}
+	mine := newInterval(cmd, got.out.Token, got.back, got.back.Add(got.out.ValidFor))
 	c.h.mu.Lock()
-	c.h.terms[cmd.Name] = append(c.h.terms[cmd.Name], mine)
+	c.h.intervals = append(c.h.intervals, mine)
 	c.h.mu.Unlock()
 	relied := func(until time.Time) {
 		c.h.mu.Lock()
 		defer c.h.mu.Unlock()
-		mine.end = until
+		mine.End = until
 	}
 	for range c.rng.IntN(5) {
 		time.Sleep(cmd.TTL/5 + time.Duration(c.rng.Int64N(int64(cmd.TTL/4))))
 		if c.rng.IntN(3) == 0 {
 			c.ask(cmd.Name, c.rng.IntN(2) == 0)
 		}
-		if time.Now().After(mine.end) {
+		if time.Now().After(mine.End) {
 			return
 		}
 		r := c.say(lease.Command{Op: lease.OpRenew, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
@@ -346,14 +347,14 @@ func (c *client) hold(cmd lease.Command, got *call) {
 		case r.err == nil && r.out.Code == lease.OK:
 			relied(r.back.Add(r.out.ValidFor))
 		case r.err == nil:
-			relied(minTime(mine.end, r.back)) // lost
+			relied(minTime(mine.End, r.back)) // lost
 			return
 		}
 	}
 	if c.rng.IntN(6) == 0 {
 		return // died: the lease runs out
 	}
-	relied(minTime(mine.end, time.Now()))
+	relied(minTime(mine.End, time.Now()))
 	for range 3 {
 		r := c.say(lease.Command{Op: lease.OpRelease, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
 		if r.err == nil {
@@ -372,7 +373,7 @@ func minTime(a, b time.Time) time.Time {
 // verdict checks a history against the log.
 type verdict struct {
 	t         *testing.T
-	h         *history
+	h         *clientHistory
 	tale      *tale
 	handovers int
 	unknown   int
@@ -383,7 +384,7 @@ type verdict struct {
 // slack is what two clocks may differ by over d, twice, and rounding.
 func slack(d time.Duration) time.Duration { return d/400 + time.Millisecond }
 
-func (h *history) check(t *testing.T, l *ledger) *verdict {
+func (h *clientHistory) check(t *testing.T, l *ledger) *verdict {
 	t.Helper()
 	states := map[uint64][]*read{}
 	for _, r := range h.reads {
@@ -512,19 +513,14 @@ func (v *verdict) tokensRise() {
 		}
 		last = e.Token
 	}
-	var made []*call
+	var grants []history.Interval
 	for _, c := range v.h.calls {
 		if c.err == nil && c.out.Created && c.out.Token > 0 {
-			made = append(made, c)
+			grants = append(grants, history.Interval{Name: c.name, Holder: string(c.lease), Token: uint64(c.out.Token),
+				Requested: c.sent, Start: c.back})
 		}
 	}
-	for _, a := range made {
-		for _, b := range made {
-			if a.back.Before(b.sent) && a.out.Token >= b.out.Token {
-				v.t.Errorf("token %d was granted before %d was asked for", a.out.Token, b.out.Token)
-			}
-		}
-	}
+	v.report(history.CheckTokenOrder(grants))
 }
 
 // neverEarly: no lease expires before its TTL has passed since its last acknowledged renewal was
@@ -602,36 +598,22 @@ func (v *verdict) story(id lease.ID) string {
 // noOverlap checks that no more clients rely on a name at one time than each of them allows (P1,
 // P3, P13).
 func (v *verdict) noOverlap() {
-	for name, terms := range v.h.terms {
-		slices.SortFunc(terms, func(a, b *term) int { return a.begin.Compare(b.begin) })
-		for i, a := range terms {
-			at := 1
-			for _, b := range terms[:i] {
-				d := overlap(a, b)
-				if d <= 0 {
-					continue
-				}
-				at++
-				if a.limit == 1 || b.limit == 1 {
-					v.t.Errorf("%s: tokens %d and %d were held at one time, for %v\n%s%s", name, b.token, a.token, d,
-						v.storyOf(b.token), v.storyOf(a.token))
-				}
-			}
-			if a.limit > 0 && at > int(a.limit) {
-				v.t.Errorf("%s: %d holders, %d are allowed", name, at, a.limit)
-			}
-		}
+	var intervals []history.Interval
+	for _, i := range v.h.intervals {
+		intervals = append(intervals, *i)
 	}
+	v.report(history.CheckHolderLimit(intervals))
 }
 
-// overlap returns for how long two terms last at the same time. It is not positive if they do not.
-// A term without length overlaps with none.
-func overlap(a, b *term) time.Duration {
-	begin := a.begin
-	if b.begin.After(begin) {
-		begin = b.begin
+// report fails the test for each violation, and shows the calls and log entries of the grants involved.
+func (v *verdict) report(violations []history.Violation) {
+	for _, violation := range violations {
+		var details strings.Builder
+		for _, i := range violation.Intervals {
+			details.WriteString(v.storyOf(lease.Token(i.Token)))
+		}
+		v.t.Errorf("%v\n%s", violation, &details)
 	}
-	return minTime(a.end, b.end).Sub(begin)
 }
 
 // firstComeFirstServed: who stood in line first is granted first (P6).

@@ -91,24 +91,3 @@ func TestCampaign_AnswerAfterDeadline_IsAskedAgain(t *testing.T) {
 		}
 	})
 }
-
-// A client that was told of its grant when it was over, or that released at once, relied on
-// nothing.
-func TestOverlap_TermWithoutLength_IsNone(t *testing.T) {
-	now := time.Now()
-	of := func(from, to time.Duration) *term { return &term{begin: now.Add(from), end: now.Add(to)} }
-	for _, c := range []struct {
-		a, b *term
-		want time.Duration
-	}{
-		{of(0, 10), of(4, 20), 6},
-		{of(4, 20), of(0, 10), 6},
-		{of(0, 10), of(4, 4), 0},
-		{of(0, 10), of(0, 0), 0},
-		{of(0, 10), of(10, 20), 0},
-	} {
-		if d := overlap(c.a, c.b); d != c.want {
-			t.Errorf("%v, want %v", d, c.want)
-		}
-	}
-}

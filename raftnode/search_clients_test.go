@@ -43,8 +43,7 @@ func (c *client) relyOn(cmd lease.Command, got *call) {
 	if got.err == nil && got.out.Code == lease.OK && got.out.Standing == lease.Holding {
 		c.h.mu.Lock()
 		defer c.h.mu.Unlock()
-		c.h.terms[cmd.Name] = append(c.h.terms[cmd.Name], &term{token: got.out.Token, limit: cmd.Limit, begin: got.back,
-			end: got.back.Add(got.out.ValidFor)})
+		c.h.intervals = append(c.h.intervals, newInterval(cmd, got.out.Token, got.back, got.back.Add(got.out.ValidFor)))
 	}
 }
 

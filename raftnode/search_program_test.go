@@ -12,6 +12,7 @@ import (
 
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/history"
 )
 
 // manner is how promptly a program runs.
@@ -26,16 +27,16 @@ const (
 
 // program uses the Go client of a sidecar, on the machine of that sidecar or on another one.
 type program struct {
-	storm   *raftnode.Storm
-	beliefs *beliefs
-	name    string
-	manner  manner
-	rng     *rand.Rand // of its main goroutine
-	sidecar raftnode.StormSidecar
-	near    bool
-	address string // of its machine, if that is not the sidecar's
-	c       *client.Client
-	http    *http.Transport
+	storm    *raftnode.Storm
+	recorder *history.Recorder
+	name     string
+	manner   manner
+	rng      *rand.Rand // of its main goroutine
+	sidecar  raftnode.StormSidecar
+	near     bool
+	address  string // of its machine, if that is not the sidecar's
+	c        *client.Client
+	http     *http.Transport
 
 	mu       sync.Mutex
 	dice     *rand.Rand      // of its connections
@@ -44,8 +45,8 @@ type program struct {
 	returned map[string]bool // leases of which a release was answered
 }
 
-func newProgram(s *raftnode.Storm, b *beliefs, i int) *program {
-	p := &program{storm: s, beliefs: b, manner: manner(s.Rand.IntN(int(manners))), returned: map[string]bool{},
+func newProgram(s *raftnode.Storm, recorder *history.Recorder, i int) *program {
+	p := &program{storm: s, recorder: recorder, manner: manner(s.Rand.IntN(int(manners))), returned: map[string]bool{},
 		rng: rand.New(rand.NewPCG(s.Rand.Uint64(), 1)), dice: rand.New(rand.NewPCG(s.Rand.Uint64(), 2))}
 	p.sidecar, p.near = s.Sidecars[s.Rand.IntN(len(s.Sidecars))], s.Rand.IntN(3) > 0
 	p.name = fmt.Sprintf("p%d-%s-%s", i, [...]string{"prompt", "busy", "paused"}[p.manner], p.sidecar.Name)

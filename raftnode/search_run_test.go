@@ -23,7 +23,7 @@ type search struct {
 	seed     uint64
 	rng      *rand.Rand // of the main goroutine
 	sum      *summary
-	h        *history // of the clients since the last recovery
+	h        *clientHistory // of the clients since the last recovery
 	boxes    []*box
 	cluster  string      // made by the last recovery
 	hopeless bool        // a disk was lost while the group shrank to voters that are all needed: it can only be recovered

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/test/support/history"
 )
 
 // programsPerStorm is how many programs run at a time.
@@ -18,11 +19,11 @@ const programsPerStorm = 5
 // runPrograms starts the programs of a storm.
 func runPrograms(s *raftnode.Storm) (finish func()) {
 	var all sync.WaitGroup
-	b := &beliefs{}
+	recorder := &history.Recorder{}
 	names := fmt.Sprint(time.Now().Unix())
 	programs := make([]*program, programsPerStorm)
 	for i := range programs {
-		p := newProgram(s, b, i)
+		p := newProgram(s, recorder, i)
 		programs[i] = p
 		all.Go(func() { p.live(names) })
 	}
@@ -31,7 +32,11 @@ func runPrograms(s *raftnode.Storm) (finish func()) {
 		for _, p := range programs {
 			p.http.CloseIdleConnections()
 		}
-		b.check(s)
+		intervals := recorder.Intervals()
+		for _, violation := range history.CheckExclusive(intervals) {
+			s.Fail("%v", violation)
+		}
+		s.Count("grants to programs", len(intervals))
 	}
 }
 
@@ -139,7 +144,7 @@ func (p *program) work(name string, held tenure) {
 	if held.Context().Err() != nil {
 		return
 	}
-	b := p.beliefs.begin(name, p.name, held.Token())
+	extend := p.recorder.Begin(name, p.name, held.Token())
 	for range p.rng.IntN(6) {
 		if !p.near && p.rng.IntN(3) == 0 {
 			p.cutOff(time.Duration(p.rng.IntN(9000)) * time.Millisecond)
@@ -156,7 +161,7 @@ func (p *program) work(name string, held tenure) {
 			p.storm.Count("losses of programs", 1)
 			return
 		}
-		p.beliefs.goesOn(b)
+		extend()
 	}
 }
 
