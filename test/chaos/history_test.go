@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/history"
 )
 
 // grant is one time that a client held a lock, as the client knows it. All times are of one
@@ -34,8 +36,8 @@ type look struct {
 	token     uint64 // of the holder; 0: free
 }
 
-// history is what the clients of a random run saw. It is safe for concurrent use.
-type history struct {
+// clientHistory is what the clients of a random run saw. It is safe for concurrent use.
+type clientHistory struct {
 	mu                  sync.Mutex
 	grants              []*grant
 	looks               []look
@@ -48,14 +50,14 @@ type history struct {
 	violations          []string
 }
 
-func newHistory() *history { return &history{register: map[string]*grant{}} }
+func newHistory() *clientHistory { return &clientHistory{register: map[string]*grant{}} }
 
-func (h *history) violate(format string, args ...any) {
+func (h *clientHistory) violate(format string, args ...any) {
 	h.violations = append(h.violations, fmt.Sprintf(format, args...))
 }
 
 // wrote notes that a write was acknowledged at the given time.
-func (h *history) wrote(at time.Time) {
+func (h *clientHistory) wrote(at time.Time) {
 	if h.lastWrite.IsZero() {
 		h.lastWrite = at
 	}
@@ -67,7 +69,7 @@ func (h *history) wrote(at time.Time) {
 
 // write is a write to what the lock protects: a register that refuses tokens smaller than the
 // greatest it has seen.
-func (h *history) write(g *grant) {
+func (h *clientHistory) write(g *grant) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	last := h.register[g.name]
@@ -84,8 +86,18 @@ func (h *history) write(g *grant) {
 }
 
 // check finds what must not be in a history.
-func (h *history) check() {
-	h.checkTokens()
+func (h *clientHistory) check() {
+	var intervals []history.Interval
+	for _, g := range h.grants {
+		intervals = append(intervals, history.Interval{Name: g.name, Holder: g.lease, Token: g.token,
+			Requested: g.asked, Start: g.from, End: g.until})
+	}
+	// Tokens are ordered by real time, not by the index of the response: a sidecar that retries a request
+	// may respond with a later index than that of the grant.
+	for _, v := range slices.Concat(history.CheckUniqueTokens(intervals), history.CheckTokenOrder(intervals),
+		history.CheckExclusive(intervals)) {
+		h.violate("%v", v)
+	}
 	for _, grants := range h.byName() {
 		h.checkOne(grants)
 	}
@@ -93,7 +105,7 @@ func (h *history) check() {
 }
 
 // byName gives each lock's grants, by token.
-func (h *history) byName() map[string][]*grant {
+func (h *clientHistory) byName() map[string][]*grant {
 	names := map[string][]*grant{}
 	for _, g := range h.grants {
 		names[g.name] = append(names[g.name], g)
@@ -104,36 +116,9 @@ func (h *history) byName() map[string][]*grant {
 	return names
 }
 
-// checkTokens demands that no token is given twice, and that a grant that was asked for after
-// another one had been answered has a greater token, whatever their names. The index of an answer
-// says less: a sidecar that repeats a request may answer later than the grant.
-func (h *history) checkTokens() {
-	seen := map[uint64]*grant{}
-	for _, g := range h.grants {
-		if other := seen[g.token]; other != nil {
-			h.violate("token %d was given twice: to %s for %s and to %s for %s", g.token, other.lease, other.name, g.lease,
-				g.name)
-		}
-		seen[g.token] = g
-	}
-	answered := slices.SortedFunc(slices.Values(h.grants), func(a, b *grant) int { return a.from.Compare(b.from) })
-	asked := slices.SortedFunc(slices.Values(h.grants), func(a, b *grant) int { return a.asked.Compare(b.asked) })
-	var last *grant // the greatest token answered so far
-	for _, g := range asked {
-		for ; answered[0].from.Before(g.asked); answered = answered[1:] {
-			if last == nil || answered[0].token > last.token {
-				last = answered[0]
-			}
-		}
-		if last != nil && last.token >= g.token {
-			h.violate("%s: token %d was answered, and then %s was granted with token %d", last.name, last.token, g.name, g.token)
-		}
-	}
-}
-
-// checkOne: of one exclusive lock, indexes rise with tokens, and nobody held before the safe
-// deadline of all before had passed.
-func (h *history) checkOne(grants []*grant) {
+// checkOne checks that the indexes of one lock's grants increase with their tokens, and that no lease expired
+// before its TTL.
+func (h *clientHistory) checkOne(grants []*grant) {
 	for i := 1; i < len(grants); i++ {
 		a, b := grants[i-1], grants[i]
 		if a.index != 0 && b.index != 0 && b.index <= a.index {
@@ -143,17 +128,13 @@ func (h *history) checkOne(grants []*grant) {
 			h.violate("%s: token %d ended %s before its TTL after its last renewal, and %d was granted", a.name, a.token,
 				a.kept.Sub(b.from), b.token)
 		}
-		if b.from.Before(a.until) {
-			h.violate("%s: two holders: token %d could act for another %s when token %d was granted", a.name, a.token,
-				a.until.Sub(b.from), b.token)
-		}
 	}
 }
 
 // checkLooks: a read sees whoever surely held all the while, and nobody older than who was known to
 // hold before. A sidecar's claim that a candidate leads may be behind one thing alone, that the
 // candidate gave it up through another sidecar.
-func (h *history) checkLooks() {
+func (h *clientHistory) checkLooks() {
 	names := h.byName()
 	kept := map[uint64]bool{} // tokens that their clients did not give up
 	for _, g := range h.grants {
@@ -173,7 +154,7 @@ func (h *history) checkLooks() {
 }
 
 // granted counts the grants until now. Clients may still be at work.
-func (h *history) granted() int {
+func (h *clientHistory) granted() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.grants)
@@ -181,7 +162,7 @@ func (h *history) granted() int {
 
 // handovers counts grants that followed another client's, and finds the worst delay with which an
 // abandoned lock went to one that was waiting for it.
-func (h *history) handovers() (count int, latest time.Duration) {
+func (h *clientHistory) handovers() (count int, latest time.Duration) {
 	for _, grants := range h.byName() {
 		for i := 1; i < len(grants); i++ {
 			a, b := grants[i-1], grants[i]
@@ -197,7 +178,7 @@ func (h *history) handovers() (count int, latest time.Duration) {
 }
 
 // kinds counts the grants by streams, and those in elections.
-func (h *history) kinds() (streams, elections int) {
+func (h *clientHistory) kinds() (streams, elections int) {
 	for _, g := range h.grants {
 		if g.streamed {
 			streams++

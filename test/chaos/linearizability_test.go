@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/history"
 	"github.com/sidelock/sidelock/test/support/linearizability"
 )
 
@@ -59,6 +60,7 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 	t.Logf("operations: %v", log.counts)
 	t.Logf("%d faults, %d elections: %v", f.total(), elections, f.done)
 	checkLinearizable(t, log)
+	checkOrderAcrossNames(t, log)
 	for _, shortfall := range log.shortfalls() {
 		t.Error(shortfall)
 	}
@@ -107,6 +109,27 @@ func checkLinearizable(t *testing.T, log *operationLog) {
 	}
 	t.Logf("%d histories with %d operations are linearizable; the check took %v", len(log.byName), total,
 		time.Since(start).Round(time.Millisecond))
+}
+
+// checkOrderAcrossNames checks that tokens and versions are unique and increase in real time across all
+// names. The model cannot check that, because it sees one name at a time.
+func checkOrderAcrossNames(t *testing.T, log *operationLog) {
+	t.Helper()
+	for _, kind := range []linearizability.Kind{linearizability.Acquire, linearizability.Put} {
+		var issued []history.Interval
+		for name, ops := range log.byName {
+			for _, op := range ops {
+				if op.Request.Kind == kind && op.Response.Outcome() == "ok" {
+					issued = append(issued, history.Interval{Name: name, Holder: fmt.Sprint("client-", op.Client),
+						Token:     cmp.Or(op.Response.Version, op.Response.Token),
+						Requested: log.start.Add(op.Sent), Start: log.start.Add(op.Received)})
+				}
+			}
+		}
+		if found := append(history.CheckUniqueTokens(issued), history.CheckTokenOrder(issued)...); len(found) > 0 {
+			t.Errorf("the responses to %s have %d violations; the first is: %v", kind, len(found), found[0])
+		}
+	}
 }
 
 // operationLog collects the operations of all clients. Its methods are safe for concurrent use.

@@ -51,7 +51,7 @@ func (c *circle) any(rng *mathrand.Rand) *chaos.Node {
 // traffic is all that clients do while a test changes a group.
 type traffic struct {
 	t       *testing.T
-	h       *history
+	h       *clientHistory
 	circle  circle
 	begun   time.Time
 	ctx     context.Context

@@ -31,7 +31,7 @@ type worker struct {
 	rng    *mathrand.Rand
 	group  *chaos.Group
 	circle *circle // whom it asks, where that changes; else it asks the nodes of the group
-	h      *history
+	h      *clientHistory
 }
 
 func (w *worker) run(ctx context.Context) {
