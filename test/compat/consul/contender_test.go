@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/consul/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/history"
 )
 
 const (
@@ -20,33 +20,15 @@ const (
 	takeover = ttl + 15*time.Second
 )
 
-// beliefs records which clients believe that they hold the lock.
-type beliefs struct {
-	t       *testing.T
-	mu      sync.Mutex
-	holders map[*contender]bool
-	grants  chan *contender
-}
-
-func (b *beliefs) begin(c *contender) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for other := range b.holders {
-		b.t.Errorf("the client at %s believes that it holds the lock, and so does the one at %s",
-			c.node.Name, other.node.Name)
-	}
-	b.holders[c] = true
-	b.grants <- c
-}
-
-func (b *beliefs) end(c *contender) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.holders, c)
+// contest is a set of clients that contend for one lock.
+type contest struct {
+	t        *testing.T
+	recorder history.Recorder
+	grants   chan *contender
 }
 
 // next returns the next client that is granted the lock.
-func (b *beliefs) next(within time.Duration) *contender {
+func (b *contest) next(within time.Duration) *contender {
 	b.t.Helper()
 	select {
 	case c := <-b.grants:
@@ -61,7 +43,7 @@ func (b *beliefs) next(within time.Duration) *contender {
 // otherwise.
 type contender struct {
 	node    *chaos.Node
-	beliefs *beliefs
+	contest *contest
 	ctx     context.Context // of the process
 	kill    context.CancelFunc
 	release chan struct{}
@@ -81,12 +63,17 @@ func (c *contender) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r.WithContext(ctx))
 }
 
-// contend starts one contender at each node.
-func contend(t *testing.T, nodes []*chaos.Node, options api.LockOptions) *beliefs {
+// contend starts one contender at each node. The test fails if two of them ever hold the lock at once.
+func contend(t *testing.T, nodes []*chaos.Node, options api.LockOptions) *contest {
 	t.Helper()
-	b := &beliefs{t: t, holders: map[*contender]bool{}, grants: make(chan *contender, 100)}
+	b := &contest{t: t, grants: make(chan *contender, 100)}
+	t.Cleanup(func() { // runs after the cleanups below have stopped the contenders
+		for _, violation := range history.CheckHolderLimit(b.recorder.Intervals()) {
+			t.Error(violation)
+		}
+	})
 	for _, n := range nodes {
-		c := &contender{node: n, beliefs: b,
+		c := &contender{node: n, contest: b,
 			release: make(chan struct{}), lost: make(chan struct{}), ended: make(chan struct{})}
 		c.ctx, c.kill = context.WithCancel(context.Background())
 		client, err := api.NewClient(&api.Config{Address: n.API, HttpClient: &http.Client{Transport: c}})
@@ -120,27 +107,28 @@ func (c *contender) run(lock *api.Lock) {
 			}
 		}
 	}
-	c.beliefs.begin(c)
+	extend := c.contest.recorder.Begin(key, "the client at "+c.node.Name, 0)
+	c.contest.grants <- c
 	select {
 	case <-lost:
-		c.beliefs.end(c)
+		extend()
 		close(c.lost)
 	case <-c.ctx.Done():
-		c.beliefs.end(c)
+		extend()
 	case <-c.release:
-		c.beliefs.end(c)
+		extend()
 	}
 	if err := lock.Unlock(); err != nil && c.ctx.Err() == nil {
-		c.beliefs.t.Logf("unlock: %v", err)
+		c.contest.t.Logf("unlock: %v", err)
 	}
 }
 
 // hears waits until the client says that the lock is lost.
 func (c *contender) hears(within time.Duration) {
-	c.beliefs.t.Helper()
+	c.contest.t.Helper()
 	select {
 	case <-c.lost:
 	case <-time.After(within):
-		c.beliefs.t.Fatalf("the holder was not told within %v that the lock is lost", within)
+		c.contest.t.Fatalf("the holder was not told within %v that the lock is lost", within)
 	}
 }

@@ -15,23 +15,23 @@ var options = api.LockOptions{Key: key, SessionTTL: ttl.String(), LockDelay: tim
 // TestLock_Faults_HaveOneHolderAtATime has three clients, each beside a sidecar of its own, contend
 // for one lock.
 func TestLock_Faults_HaveOneHolderAtATime(t *testing.T) {
-	for name, test := range map[string]func(*testing.T, *chaos.Group, *beliefs){
-		"released": func(t *testing.T, _ *chaos.Group, b *beliefs) {
+	for name, test := range map[string]func(*testing.T, *chaos.Group, *contest){
+		"released": func(t *testing.T, _ *chaos.Group, b *contest) {
 			for range 3 {
 				close(b.next(takeover).release)
 			}
 		},
-		"holder killed": func(t *testing.T, _ *chaos.Group, b *beliefs) {
+		"holder killed": func(t *testing.T, _ *chaos.Group, b *contest) {
 			b.next(takeover).kill()
 			b.next(takeover)
 		},
-		"its sidecar killed": func(t *testing.T, _ *chaos.Group, b *beliefs) {
+		"its sidecar killed": func(t *testing.T, _ *chaos.Group, b *contest) {
 			c := b.next(takeover)
 			c.node.Kill()
 			c.hears(time.Second)
 			b.next(takeover)
 		},
-		"Raft leader killed": func(t *testing.T, g *chaos.Group, b *beliefs) {
+		"Raft leader killed": func(t *testing.T, g *chaos.Group, b *contest) {
 			c := b.next(takeover)
 			g.Leader().Kill()
 			select {
@@ -42,7 +42,7 @@ func TestLock_Faults_HaveOneHolderAtATime(t *testing.T) {
 			close(c.release)
 			b.next(takeover)
 		},
-		"network cut": func(t *testing.T, g *chaos.Group, b *beliefs) {
+		"network cut": func(t *testing.T, g *chaos.Group, b *contest) {
 			c := b.next(takeover)
 			g.Links.Isolate(c.node.Name)
 			c.hears(ttl + time.Second)

@@ -2,9 +2,10 @@ package work
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/history"
 )
 
 // A Term is the time from the first to the last record of a program with one token.
@@ -48,17 +49,17 @@ func Terms(records []Record) []Term {
 // one holder at a time, and tokens rose. It also returns the shortest time from a noticed loss to the
 // next term, or 0 if there was none.
 func Check(terms []Term) (warned time.Duration, err error) {
+	intervals := make([]history.Interval, len(terms))
+	for i, t := range terms {
+		// The program still worked at t.Last, whereas an interval excludes its end.
+		intervals[i] = history.Interval{Name: "the lock", Holder: t.Program, Token: t.Token, Start: t.First,
+			End: t.Last.Add(time.Nanosecond)}
+	}
+	if violations := history.CheckExclusive(intervals); len(violations) > 0 {
+		return 0, violations[0]
+	}
 	for i := 1; i < len(terms); i++ {
-		before, next := terms[i-1], terms[i]
-		if next.Token == before.Token {
-			return 0, fmt.Errorf("%s and %s have token %d", before.Program, next.Program, next.Token)
-		}
-		gap := next.First.Sub(before.Last)
-		if gap <= 0 {
-			return 0, fmt.Errorf("%s with token %d began %v before the end of %s with token %d",
-				next.Program, next.Token, -gap, before.Program, before.Token)
-		}
-		if before.Lost && (warned == 0 || gap < warned) {
+		if gap := terms[i].First.Sub(terms[i-1].Last); terms[i-1].Lost && (warned == 0 || gap < warned) {
 			warned = gap
 		}
 	}

@@ -50,6 +50,7 @@ func TestCheck_HandOver_SaysHowEarlyTheLossWasNoticed(t *testing.T) {
 func TestCheck_TwoHoldersOrFallingTokens_Fails(t *testing.T) {
 	for name, records := range map[string][]Record{
 		"two holders":    append(working("a", 1, 0, 1000), working("b", 2, 900, 2000)...),
+		"same instant":   append(working("a", 1, 0, 1000), working("b", 2, 995, 2000)...),
 		"falling tokens": append(working("a", 2, 0, 1000), working("b", 1, 1100, 2000)...),
 		"one token":      append(working("a", 1, 0, 1000), working("b", 1, 900, 2000)...),
 	} {
