@@ -2,14 +2,13 @@ package cli
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/support/pipelinecall"
 )
 
 // fakePipe is a pipeline of a [fakeSidecar]. Each hold is a [fakeStream] for the test.
@@ -63,33 +62,8 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 
 // newFakeStream returns the hold stream that has the same meaning as a call.
 func newFakeStream(c *api.PipelineCall) *fakeStream {
-	h := &fakeStream{path: pathOf(c) + "/hold", lease: c.Lease, form: url.Values{}, arrived: time.Now(),
-		lines: make(chan string)}
-	if c.Names != nil {
-		h.path = "/v1/holds"
-	}
-	for name, value := range map[string]string{"owner": c.Owner, "ttl": c.TTL, "wait": c.Wait, "mode": c.Mode,
-		"round": c.Round, "next": c.Next, "value": c.Value, "names": strings.Join(c.Names, ",")} {
-		if value != "" {
-			h.form.Set(name, value)
-		}
-	}
-	for key, value := range c.Metadata {
-		h.form.Set("metadata."+key, value)
-	}
-	for name, value := range map[string]int{"limit": c.Limit, "attempts": c.Attempts} {
-		if value > 0 {
-			h.form.Set(name, fmt.Sprint(value))
-		}
-	}
-	return h
-}
-
-func pathOf(c *api.PipelineCall) string {
-	if c.Kind == "election" {
-		return "/v1/elections/" + c.Name
-	}
-	return "/v1/locks/" + c.Name
+	req := pipelinecall.ToRequest(c)
+	return &fakeStream{path: req.Path, lease: c.Lease, form: req.Form, arrived: time.Now(), lines: make(chan string)}
 }
 
 // follow writes the lines of a hold stream as those of a pipeline.
@@ -147,13 +121,8 @@ func (p *fakePipe) validity(id uint64) *api.PipelineAlive {
 
 // release hands a release to the test, and answers it when that allows it.
 func (p *fakePipe) release(r *http.Request, c *api.PipelineCall) {
-	d := fakeDelete{path: pathOf(c), lease: c.Lease, form: url.Values{}, answered: make(chan struct{})}
-	if c.Unused {
-		d.form.Set("unused", "true")
-	}
-	if c.Exit != nil {
-		d.form.Set("exit", fmt.Sprint(*c.Exit))
-	}
+	req := pipelinecall.ToRequest(c)
+	d := fakeDelete{path: req.Path, lease: c.Lease, form: req.Query, answered: make(chan struct{})}
 	p.s.deletes <- d
 	select {
 	case <-d.answered:

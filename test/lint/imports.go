@@ -67,6 +67,7 @@ var directions = []direction{
 	{"test/support/history", nil},
 	{"test/kubernetes/work", []string{"test/support/history"}},
 	{"test/kubernetes/probe", []string{"client", "test/kubernetes/work"}},
+	{"test/support/pipelinecall", []string{"api"}},
 	{"test/support/linearizability", []string{"api"}},
 	{"bench/...", []string{"bench/...", "client", "api"}},
 	{"test/...", []string{"test/...", "internal/...", "cli/...", "httpapi/...", "raftnode/...", "metrics", "client/...", "api",

@@ -1,0 +1,63 @@
+// Package pipelinecall translates a call in a pipeline into the equivalent HTTP request. Fake sidecars use it
+// so that a test can make the same assertions whichever of the two protocols the client chose.
+//
+// It must not import package client, because that package's own tests use it.
+package pipelinecall
+
+import (
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// Request is an HTTP request to the API. Form holds the parameters of the body.
+type Request struct {
+	Method, Path string
+	Form, Query  url.Values
+}
+
+// ToRequest translates a hold, resume, renew or release call. For any other call, Method is empty.
+func ToRequest(c *api.PipelineCall) Request {
+	r := Request{Path: "/v1/locks/" + c.Name, Form: url.Values{}, Query: url.Values{}}
+	if c.Kind == "election" {
+		r.Path = "/v1/elections/" + c.Name
+	}
+	switch c.Do {
+	case "hold", "resume":
+		r.Method, r.Path = http.MethodPost, r.Path+"/hold"
+		if c.Names != nil {
+			r.Path = "/v1/holds"
+		}
+	case "renew":
+		r.Method = http.MethodPut
+	case "release":
+		r.Method = http.MethodDelete
+	}
+	for name, value := range map[string]string{"owner": c.Owner, "ttl": c.TTL, "wait": c.Wait, "mode": c.Mode,
+		"round": c.Round, "next": c.Next, "value": c.Value, "names": strings.Join(c.Names, ",")} {
+		if value != "" {
+			r.Form.Set(name, value)
+		}
+	}
+	for name, value := range map[string]int{"limit": c.Limit, "attempts": c.Attempts} {
+		if value > 0 {
+			r.Form.Set(name, strconv.Itoa(value))
+		}
+	}
+	for key, value := range c.Metadata {
+		r.Form.Set("metadata."+key, value)
+	}
+	if c.Unused {
+		r.Query.Set("unused", "true")
+	}
+	if c.Exit != nil {
+		r.Query.Set("exit", strconv.Itoa(*c.Exit))
+	}
+	if c.Token > 0 {
+		r.Query.Set("token", strconv.FormatUint(c.Token, 10))
+	}
+	return r
+}
