@@ -52,7 +52,7 @@ type Response struct {
 	Token   uint64 // of the grant, or of the holder that Get or lock_held reported; 0 means none
 	Forced  bool   // Get reported that the holder has been force-released
 	Data    string // returned by Get
-	Version uint64 // returned by Get, Put or value_changed
+	Version uint64 // returned by Get, Put, Delete or value_changed; 0 means none
 }
 
 // Operation is a request and its response. A history must leave out requests that the API guarantees to

@@ -171,11 +171,11 @@ func (s *state) write(req *Request, resp *Response) bool {
 		return false
 	}
 	if req.Kind == Delete {
-		if s.data != "" {
+		if s.data != "" || req.Token != 0 { // a holder's deletion counts even if there was no value
 			s.data, s.deletedDuringGrant = "", s.lease != ""
 			s.version.advance()
 		}
-		return true
+		return resp.Version == 0 || s.version.observe(resp.Version)
 	}
 	s.data, s.deletedDuringGrant = req.Data, false
 	s.version.advance()

@@ -150,7 +150,7 @@ func TestCheck_ResurrectedValue_IsRejected(t *testing.T) {
 		"write with the deleted version": {inOrder(put("x", 1), del()),
 			put("y", 0).ifVersion(1).fails(api.ValueChanged), put("y", 3).ifVersion(1)},
 		"holder's write with the deleted version": {inOrder(acquire("a", 1), put("x", 2), del()),
-			put("y", 0).withToken(1).ifVersion(2).fails(api.ValueChanged), put("y", 4).withToken(1).ifVersion(2)},
+			put("y", 3).withToken(1).ifVersion(2).fails(api.ValueChanged), put("y", 4).withToken(1).ifVersion(2)},
 	})
 }
 
@@ -194,6 +194,7 @@ func TestCheck_ConditionOnMissingValue_DependsOnToken(t *testing.T) {
 		"token, version 0 succeeds":        {deleted, []Operation{create.withToken(1)}, nil},
 		"token, version 0 fails":           {deleted, []Operation{changed.withToken(1)}, nil},
 		"token, version of the deletion":   {deleted, []Operation{changed.withToken(1), create.withToken(1).ifVersion(3)}, nil},
+		"token, deleted twice":             {deleted, []Operation{changed.withToken(1), del().withToken(1), create.withToken(1).ifVersion(4)}, nil},
 		"token, another version":           {deleted, []Operation{changed.withToken(1), create.withToken(1).ifVersion(4)}, ErrNotLinearizable},
 		"token, deletion before the grant": {regranted, []Operation{create.withToken(4).ifVersion(3)}, ErrNotLinearizable},
 		"no token, version 0 succeeds":     {deleted, []Operation{create}, nil},
