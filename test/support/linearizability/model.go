@@ -165,9 +165,9 @@ func (s *state) write(req *Request, resp *Response) bool {
 	}
 	if resp.Code != "" {
 		return resp.Code == api.ValueChanged && req.IfVersion != nil && *req.IfVersion != resp.Version &&
-			s.hasVersion(resp.Version, req, resp)
+			s.hasVersion(resp.Version, req)
 	}
-	if req.IfVersion != nil && !s.hasVersion(*req.IfVersion, req, resp) {
+	if req.IfVersion != nil && !s.hasVersion(*req.IfVersion, req) {
 		return false
 	}
 	if req.Kind == Delete {
@@ -183,20 +183,18 @@ func (s *state) write(req *Request, resp *Response) bool {
 }
 
 // hasVersion reports whether version can be the one that the condition of req was compared with.
-func (s *state) hasVersion(version uint64, req *Request, resp *Response) bool {
+func (s *state) hasVersion(version uint64, req *Request) bool {
 	if s.data == "" {
-		return s.missingValueHasVersion(version, req, resp)
+		return s.missingValueHasVersion(version, req)
 	}
 	return s.version.observe(version)
 }
 
-// missingValueHasVersion is hasVersion for a lock without a value. For a request without a token, a missing
-// value has version 0. For a request with a token, the model accepts either 0 or the version of the
-// deletion, so a write with version=0 may succeed or fail with value_changed. A write that expects any
-// other version may succeed only if the value was deleted during the grant.
-func (s *state) missingValueHasVersion(version uint64, req *Request, resp *Response) bool {
-	if req.Token == 0 || version == 0 {
-		return version == 0
+// missingValueHasVersion is hasVersion for a lock without a value. A missing value has version 0, except for
+// a holder during whose grant it was deleted: that holder sees the version of the deletion.
+func (s *state) missingValueHasVersion(version uint64, req *Request) bool {
+	if req.Token != 0 && s.deletedDuringGrant {
+		return version != 0 && s.version.observe(version)
 	}
-	return (s.deletedDuringGrant || resp.Code == api.ValueChanged) && s.version.observe(version)
+	return version == 0
 }

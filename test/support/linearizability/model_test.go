@@ -191,7 +191,7 @@ func TestCheck_ConditionOnMissingValue_DependsOnToken(t *testing.T) {
 		prefix, ops []Operation
 		want        error
 	}{
-		"token, version 0 succeeds":        {deleted, []Operation{create.withToken(1)}, nil},
+		"token, version 0 succeeds":        {deleted, []Operation{create.withToken(1)}, ErrNotLinearizable},
 		"token, version 0 fails":           {deleted, []Operation{changed.withToken(1)}, nil},
 		"token, version of the deletion":   {deleted, []Operation{changed.withToken(1), create.withToken(1).ifVersion(3)}, nil},
 		"token, deleted twice":             {deleted, []Operation{changed.withToken(1), del().withToken(1), create.withToken(1).ifVersion(4)}, nil},
