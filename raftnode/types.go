@@ -131,7 +131,7 @@ type Status struct {
 	Term             uint64
 	LastIndex        uint64
 	CommitIndex      uint64
-	AppliedIndex     uint64 // handed to the state machine
+	AppliedIndex     uint64 // applied by the state machine
 	StateIndex       uint64 // of the last command in this node's state
 	Voters           int
 	HealthyVoters    int

@@ -48,7 +48,7 @@ func TestVerdict_LogTooSlowForVoter_SpareVotes(t *testing.T) {
 			w.eventually(15*time.Second, h.name+" names the path", func() bool {
 				st := h.up().Status()
 				return st.HealthyVoters == 2 && st.FailureTolerance == 0 && st.Health.State == AtRisk &&
-					strings.Contains(st.Health.Text(), "the log does not reach "+behind.name+", though "+behind.name+" answers: ")
+					strings.Contains(st.Health.Text(), behind.name+" responds but lags behind the log: ")
 			})
 		}
 		took := w.eventually(30*time.Second, "a spare votes in its place", func() bool {

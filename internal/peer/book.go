@@ -68,6 +68,9 @@ type LogEnd struct {
 	Term  uint64 `json:"term"`
 
 	Arrived int64 `json:"arrived,omitempty"` // bytes of the snapshot that follows; 0: none does
+
+	Applied   uint64 `json:"applied"`             // index up to which the state machine has applied the log
+	Replaying bool   `json:"replaying,omitempty"` // it has not applied its own log since it started
 }
 
 // connectedFor is how long a connection counts without a ping, and how long the Raft leader's list of

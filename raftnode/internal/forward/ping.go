@@ -33,6 +33,7 @@ func (c *Client) ownState() (p ping) {
 	p.Term, p.Committed = c.cfg.Dir.StoredTerm(), m.Committed()
 	if c.cfg.Dir.Membership().Logged { // before that, the node could lose its log unnoticed
 		p.Log = m.LogEnd()
+		p.Log.Applied, p.Log.Replaying = m.Applied(), c.cfg.Replica.Replaying()
 	}
 	return p
 }

@@ -208,8 +208,8 @@ func (m Member) outage(leader string) string {
 	case m.Healthy || m.Via != "":
 		return ""
 	case m.Verdict == peers.Behind:
-		return fmt.Sprintf("the log does not reach %[1]s, though %[1]s answers: wait if it has just started. Otherwise mend the "+
-			"network between %[1]s and %[2]s: it is too slow, or loses large packets", m.Name, cmp.Or(leader, "the leader"))
+		return fmt.Sprintf("%[1]s responds but lags behind the log: wait if it has just started. Otherwise check its CPU, and the "+
+			"network between %[1]s and %[2]s, which may be too slow or lose large packets", m.Name, cmp.Or(leader, "the leader"))
 	case m.Hangs && m.Heard:
 		return m.Name + " answers others, and not this sidecar: mend the network between the two"
 	case m.Hangs && !m.Connected:

@@ -199,7 +199,7 @@ func TestOf_Causes_SayWhatToDo(t *testing.T) {
 		"paused":                    {led("n1:v", "n2:v", "n3:v="), []string{"n3 takes connections and does not answer: it is paused"}, nil},
 		"paused for this one alone": {led("n1:v", "n2:v", "n3:v=+"), []string{"n3 answers others, and not this sidecar: mend"}, nil},
 		"log behind": {led("n1:v", "n2:v", "n3:v^"),
-			[]string{"the log does not reach n3, though n3 answers: wait if it has just started. Otherwise mend the network between n3 and n1"}, nil},
+			[]string{"n3 responds but lags behind the log: wait if it has just started. Otherwise check its CPU, and the network between n3 and n1"}, nil},
 		"disk hangs":    {led("n1:v", "n2:v", "n3:v^?"), []string{"n3: the disk is gone"}, nil},
 		"dead, not ill": {led("n1:v", "n2:v", "n3:v!?"), []string{"n3 is unreachable"}, nil},
 		"port closed": {led("n1:v", "n2:v", "n3:v|"),

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	maxLag        = 3 * time.Second  // a healthy member has all log entries older than this
+	maxLag        = 3 * time.Second  // a healthy member has applied all log entries older than this
 	StableFor     = time.Second      // a spare that is healthy for this long may vote
 	lastsAfter    = time.Minute      // a spare that is healthy for this long may replace a healthy voter
 	agentSettles  = time.Second      // an agent that is connected for this long may become a spare
@@ -42,7 +42,8 @@ func (r *reconciler) observe(c raft.Configuration) (all []autopilot.Member) {
 	now := time.Now()
 	maps.DeleteFunc(r.seen, func(id raft.ServerID, _ observation) bool { return !replica.Contains(c, id) })
 	end, doomed := r.leadership.Member.LogEnd(), r.doomed(c)
-	r.noteEnd(now, end.Index)
+	end.Applied = r.leadership.Member.Applied()
+	r.noteEnd(now, end)
 	for _, one := range c.Servers {
 		id := string(one.ID)
 		seen, known := r.seen[one.ID]
@@ -100,7 +101,7 @@ func (r *reconciler) judge(id string, seen *observation, end peer.LogEnd, now ti
 	switch {
 	case r.Peers.IsSilent(min(silence, watched)):
 		seen.verdict = peers.Silent
-	case min(lag, watched) > r.maxLag():
+	case min(lag, watched) > r.maxLag(), p.Conn.Log.Replaying:
 		seen.verdict = peers.Behind
 	case lag <= r.maxLag()/2: // between the two limits, the verdict stays
 		seen.verdict = peers.Well
@@ -109,10 +110,10 @@ func (r *reconciler) judge(id string, seen *observation, end peer.LogEnd, now ti
 	seen.approach(end, p.Conn.Log, now)
 }
 
-// approach records whether the log of a member that is behind comes nearer to the leader's: it lacks fewer entries
-// than ever since it fell behind, or more of a snapshot has arrived.
+// approach records whether the log of a member that is behind comes nearer to the leader's: it has fewer entries
+// to receive and to apply than ever since it fell behind, or more of a snapshot has arrived.
 func (o *observation) approach(end, log peer.LogEnd, now time.Time) {
-	lacks := end.Index - min(end.Index, log.Index)
+	lacks := end.Index - min(end.Index, log.Index) + end.Applied - min(end.Applied, log.Applied)
 	if o.verdict != peers.Behind || lacks < o.lacks || log.Arrived > o.arrived {
 		o.nearer, o.lacks, o.arrived = now, lacks, log.Arrived
 	}
@@ -132,11 +133,13 @@ func since(before, now time.Time, is bool) time.Time {
 // logVerdict logs a new verdict about a member.
 func (r *reconciler) logVerdict(id string, v peers.Verdict) {
 	log := r.Log.With("id", id, "name", r.Peers.NameOf(id))
-	switch v {
-	case peers.Silent:
+	switch {
+	case v == peers.Silent:
 		log.Warn("a member of the group does not answer")
-	case peers.Behind:
-		log.Warn("a member of the group answers, but its log lacks entries")
+	case v == peers.Behind && r.Peers.Get(id).Conn.Log.Replaying:
+		log.Info("member is replaying its log")
+	case v == peers.Behind:
+		log.Warn("member is reachable but has not received or applied recent log entries")
 	default:
 		log.Info("the member is healthy again")
 	}
@@ -147,24 +150,25 @@ func (r *reconciler) maxLag() time.Duration { return max(maxLag, 3*r.Timing.Elec
 
 // noteEnd records the end of the leader's log. Lag is a time, not a number of entries: their sizes differ by a
 // factor of a thousand, so a number does not show how long a member needs to catch up.
-func (r *reconciler) noteEnd(now time.Time, end uint64) {
-	r.ends = append(r.ends, endAt{now, end})
+func (r *reconciler) noteEnd(now time.Time, end peer.LogEnd) {
+	r.ends = append(r.ends, endAt{now, end.Index, end.Applied})
 	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= r.maxLag() {
 		r.ends = r.ends[1:]
 	}
 }
 
-// endAt is the last index of the leader's log at some time.
+// endAt is the leader's last and applied index at some time.
 type endAt struct {
-	at    time.Time
-	index uint64
+	at             time.Time
+	index, applied uint64
 }
 
-// completeAt returns when the leader's log last had no entry that another log lacks; zero if that was long ago.
+// completeAt returns when the leader's log last had no entry that another member lacks, and the leader had applied
+// nothing that the member has not. It returns zero if that was long ago.
 // term is that of the leader's last entry.
 func (r *reconciler) completeAt(log peer.LogEnd, term uint64) (at time.Time) {
 	for _, end := range r.ends {
-		if log.Term == term && log.Index >= end.index {
+		if log.Term == term && log.Index >= end.index && log.Applied >= end.applied {
 			at = end.at
 		}
 	}

@@ -27,7 +27,7 @@ type Verdict string
 const (
 	Well   Verdict = ""       // it does, or it is an agent
 	Silent Verdict = "silent" // the leader does not hear from it directly
-	Behind Verdict = "behind" // the leader does, and its log lacks entries
+	Behind Verdict = "behind" // the leader does, but it has not received or applied recent entries
 )
 
 // View is the group as seen by its Raft leader: all sidecars, members and agents. The leader sends

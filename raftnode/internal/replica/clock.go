@@ -32,7 +32,7 @@ func newStamper(c Clock, now lease.Time) *stamper {
 }
 
 // stamp returns cluster time. Call it after a batch has been closed, not before. It is at most
-// maxLeap after the last call. If more time has passed, this leader was stalled or idle. Cluster
+// maxLeap after the last call. If more time has passed, this leader was stalled. Cluster
 // time then continues from the bound, because renewals may still wait in the leader's sockets.
 func (s *stamper) stamp() lease.Time {
 	at := s.clock.Steady()
@@ -45,6 +45,23 @@ func (s *stamper) stamp() lease.Time {
 	}
 	s.last = max(s.last, now)
 	return s.last
+}
+
+// catchUp lets cluster time advance by all the time since the last stamp, however long that is. maxLeap only
+// protects leases, so the caller must know that there are none and that no entry is in flight.
+func (s *stamper) catchUp() {
+	at := s.clock.Steady()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last = max(s.last, lease.Time(s.ahead+at))
+}
+
+// until returns how long it takes for cluster time to reach t, if catchUp is called then.
+func (s *stamper) until(t lease.Time) time.Duration {
+	at := s.clock.Steady()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(0, t.Sub(lease.Time(s.ahead+at)))
 }
 
 // peek returns the time that stamp would return. It does not count as a look at the clock: while

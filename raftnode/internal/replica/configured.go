@@ -47,10 +47,12 @@ func (c *configured) committed() raft.Configuration {
 	return c.last
 }
 
-// noting is a snapshot store that records the configuration of each snapshot in known.
+// noting is a snapshot store that records the configuration of each snapshot in known, and its index
+// in gaps.
 type noting struct {
 	raft.SnapshotStore
 	known *configured
+	gaps  *commandGaps
 }
 
 // learn records the configurations of the stored snapshots.
@@ -72,6 +74,7 @@ func (s noting) Create(version raft.SnapshotVersion, index, term uint64, c raft.
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, t)
 	if err == nil {
 		s.known.note(cIndex, c)
+		s.gaps.noteSnapshot(index)
 	}
 	return sink, err
 }

@@ -16,6 +16,7 @@ type freshness struct {
 	at      time.Duration
 	asked   time.Duration // when this node asked for the newest answer that the replica has not reached yet
 	applied uint64        // by the Raft leader, in that answer
+	first   time.Duration // value of asked after the first answer
 }
 
 // reached records the index that this replica has applied, and returns the time; false if there is
@@ -47,9 +48,20 @@ func (f *freshness) note(at time.Duration) {
 func (f *freshness) heard(asked time.Duration, leaderApplied uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.asked == 0 {
+		f.first = asked
+	}
 	if f.asked == 0 || asked > f.asked {
 		f.asked, f.applied = asked, leaderApplied
 	}
+}
+
+// target returns the leader's applied index according to its latest response, and the time of its first one.
+// heard is false if no leader has responded yet.
+func (f *freshness) target() (applied uint64, since time.Duration, heard bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.applied, f.first, f.asked != 0
 }
 
 // since returns a time that is as long ago as that of the boot clock.

@@ -135,9 +135,9 @@ func (l *Leadership) run(ctx context.Context) {
 	quiet := time.NewTimer(commitPause)
 	defer quiet.Stop()
 	for {
-		due, pending := l.tickIn()
+		wait, ticks, pending := l.nextWakeup()
 		if pending {
-			timer.Reset(min(due, lookEvery))
+			timer.Reset(wait)
 		} else {
 			timer.Stop()
 		}
@@ -156,8 +156,8 @@ func (l *Leadership) run(ctx context.Context) {
 			}
 			continue
 		case <-timer.C:
-			if due > lookEvery {
-				continue // tickIn looks at the clock
+			if !ticks {
+				continue // nextWakeup reads the clock
 			}
 			tick = true
 		case <-l.queue.Ready():
@@ -241,19 +241,27 @@ func (l *Leadership) SendCommit(to raft.ServerID) {
 	l.Member.Transport.SendCommit(to, l.Term, l.Member.Committed())
 }
 
-// tickIn returns how long until an empty entry is due: at the earliest deadline, and at least every
-// tickEvery, so that cluster time is not far behind after all nodes were restarted. It returns false
-// if no deadline is pending.
-func (l *Leadership) tickIn() (time.Duration, bool) {
+// nextWakeup returns how long run may wait for proposals, and whether it must then propose an empty entry.
+// pending is false if it may wait indefinitely.
+//
+// While leases exist, an entry is due at the earliest deadline and at least every tickEvery, so that cluster
+// time is not far behind after all nodes restart. The clock must also be read every lookEvery, see
+// [stamper.stamp]. Without leases, an entry is only needed to expire retained data.
+func (l *Leadership) nextWakeup() (wait time.Duration, ticks, pending bool) {
 	deadline, ok := l.machine.nextDeadline()
 	if !ok {
-		return 0, false
+		cleanup := lease.Time(l.machine.cleanup.Load())
+		if cleanup <= l.sealed { // there is none, or its entry is already proposed
+			return 0, false, false
+		}
+		return l.stamps.until(min(cleanup, l.sealed.Add(idleTickInterval))), true, true
 	}
 	due := l.sealed.Add(tickEvery)
 	if deadline > l.sealed { // otherwise the entry that expires it is already proposed
 		due = min(due, deadline)
 	}
-	return max(due.Sub(l.now()), 0), true
+	wait = max(due.Sub(l.now()), 0)
+	return min(wait, lookEvery), wait <= lookEvery, true
 }
 
 // seal stamps a closed batch and proposes it. A command that joined after the stamp would have too
@@ -264,6 +272,9 @@ func (l *Leadership) seal(batch []*Proposal) {
 		size += len(p.Command)
 	}
 	began := time.Now()
+	if _, leases := l.machine.nextDeadline(); !leases && len(l.inFlight) == 1 { // only this entry is in flight
+		l.stamps.catchUp()
+	}
 	l.sealed = l.now()
 	data := lease.AppendEntryHead(make([]byte, 0, size+32), l.Term, l.sealed, time.Now().UnixMicro(), len(batch))
 	for _, p := range batch {

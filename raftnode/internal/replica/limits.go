@@ -20,6 +20,7 @@ const maxElection = 6 * time.Second
 // Bounds of the log.
 const (
 	snapshotBytes    = 128 << 20              // of log entries after which a snapshot is due, and up to a quarter more
+	snapshotCommands = 1 << 18                // after which a snapshot is due, see retention.reset
 	trailingBytes    = 64 << 20               // of log entries kept behind a snapshot
 	trailingLogs     = 4096                   // log entries kept behind a snapshot
 	maxAppendEntries = 64                     // log entries in one request to a follower
@@ -31,6 +32,7 @@ const (
 	slowWait         = 2 * time.Second        // for the disk, during which cluster time goes on
 	lookEvery        = 250 * time.Millisecond // the longest pause between two looks while a deadline is pending
 	tickEvery        = 5 * time.Second        // the same between two log entries
+	idleTickInterval = time.Hour              // between entries without leases; bounds the time that retention loses in a failover
 	enqueueTimeout   = 2 * time.Second        // for raft to take an entry
 	commitTimeout    = time.Second            // until raft repeats the commit index to a follower of an idle leader
 	commitPause      = 10 * time.Millisecond  // without entries, until the leader sends the commit index itself

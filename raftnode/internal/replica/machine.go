@@ -3,7 +3,6 @@ package replica
 import (
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ type machine struct {
 
 	applied  atomic.Uint64 // index of the last command applied
 	deadline atomic.Int64  // the next deadline, in cluster time; 0 if none is pending
+	cleanup  atomic.Int64  // the next cleanup of retained data, in cluster time; 0 if there is none
 	leading  atomic.Uint64 // the term in which this node serves as Raft leader; 0: none
 
 	broken atomic.Pointer[error] // why the machine can apply no more entries
@@ -42,9 +42,11 @@ type machine struct {
 	spy      Spy
 }
 
-// Spy lets tests see what a replica does. Both functions are called with the state locked, and may
-// be nil.
+// Spy lets tests see what a replica does. All functions may be nil.
 type Spy struct {
+	BeforeApply func(l *raft.Log) // may block, to simulate a slow state machine
+
+	// These are called with the state locked.
 	Applied  func(l *raft.Log, s *lease.State)
 	Restored func(s *lease.State)
 }
@@ -87,8 +89,11 @@ func (m *machine) Apply(l *raft.Log) any {
 	if broken := m.broken.Load(); broken != nil {
 		return *broken // without that entry, this state would differ from the other replicas'
 	}
-	if m.retain.add(len(l.Data)) {
+	if m.retain.add(len(l.Data), countCommands(&entry)) {
 		m.full.Notify()
+	}
+	if m.spy.BeforeApply != nil {
+		m.spy.BeforeApply(l)
 	}
 	m.mu.Lock()
 	results, events := m.state.Apply(l.Index, l.Term, entry)
@@ -126,6 +131,8 @@ func (m *machine) publish() {
 	m.applied.Store(m.state.Index())
 	next, _ := m.state.NextDeadline() // 0 if none is pending
 	m.deadline.Store(int64(next))
+	cleanup, _ := m.state.NextCleanup()
+	m.cleanup.Store(int64(cleanup))
 	m.level.Store(uint32(m.state.Level()))
 }
 
@@ -183,9 +190,10 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if broken := m.broken.Load(); broken != nil {
 		return nil, *broken
 	}
-	m.retain.since = -rand.IntN(snapshotBytes / 4) // so that the nodes do not all write one at once
+	snapshot := m.Copy(func() {})
+	m.retain.reset(snapshot.Rows())
 	m.trim(m.retain.keep())
-	return frozen{m.Copy(func() {})}, nil
+	return frozen{snapshot}, nil
 }
 
 // Restore replaces the state with the state of a snapshot. It builds the new state before it

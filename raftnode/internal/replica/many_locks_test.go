@@ -56,7 +56,7 @@ func startSolo(t testing.TB, path string) *solo {
 		s.must(raft.BootstrapCluster(c, logs, stable, snapshots, transport, raft.Configuration{Servers: servers}))
 		s.must(s.dir.SetJoined("cluster"))
 	}
-	s.must(checkReadable(logs, snapshots))
+	s.must(checkReadable(logs, snapshots, new(commandGaps)))
 	s.raft, err = raft.NewRaft(c, testMachine(fatal), logs, stable, snapshots, transport)
 	s.must(err)
 	<-s.raft.LeaderCh()

@@ -21,9 +21,12 @@ type Member struct {
 	Raft      *raft.Raft
 	Transport *peer.Transport
 
-	id       raft.ServerID
-	log      *store.Log
-	refusals struct { // of entries, because a transfer of leadership hangs
+	id         raft.ServerID
+	log        *store.Log
+	machine    *machine
+	gaps       commandGaps
+	startIndex uint64   // last index of the log when raft was started
+	refusals   struct { // of entries, because a transfer of leadership hangs
 		term  uint64
 		times int
 	}
@@ -74,9 +77,12 @@ func (m *Member) IsRaftLeader() bool { return m.Raft.State() == raft.Leader }
 // commit index can be higher: see syncsLater.
 func (m *Member) Committed() uint64 { return min(m.Raft.CommitIndex(), m.log.Durable()) }
 
-// Applied returns the index up to which the log was passed to the state machine, limited like that
-// of Committed.
-func (m *Member) Applied() uint64 { return min(m.Raft.AppliedIndex(), m.log.Durable()) }
+// Applied returns the index up to which the state machine has applied the log. raft's own AppliedIndex only
+// says what was queued for the state machine, which after a restart is the whole log.
+func (m *Member) Applied() uint64 {
+	queued := min(m.Raft.AppliedIndex(), m.log.Durable())
+	return m.gaps.skip(m.machine.Applied(), queued)
+}
 
 // LogEnd returns the last entry of this member's log, or of its newest snapshot if the log ends
 // there: raft's own numbers of the log do not change when a snapshot is installed.

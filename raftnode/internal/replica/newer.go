@@ -20,12 +20,13 @@ func AddRemedy(err error) error {
 
 // checkReadable refuses a data directory with an entry or a snapshot of a newer release. It must
 // run before Raft starts: raft would fall back to an older snapshot, and take part in the group
-// until the first entry that it cannot apply.
-func checkReadable(logs raft.LogStore, snapshots raft.SnapshotStore) error {
+// until the first entry that it cannot apply. It also records what it reads in gaps.
+func checkReadable(logs raft.LogStore, snapshots raft.SnapshotStore, gaps *commandGaps) error {
 	behind, err := checkNewestSnapshot(snapshots)
 	if err != nil {
 		return AddRemedy(fmt.Errorf("the newest snapshot cannot be used: %w", err))
 	}
+	gaps.noteSnapshot(behind)
 	first, errFirst := logs.FirstIndex()
 	last, errLast := logs.LastIndex()
 	if err := errors.Join(errFirst, errLast); err != nil {
@@ -37,6 +38,7 @@ func checkReadable(logs raft.LogStore, snapshots raft.SnapshotStore) error {
 			return fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		if l.Type != raft.LogCommand {
+			gaps.noteEntries(&l)
 			continue
 		}
 		// The replay reports a damaged entry.

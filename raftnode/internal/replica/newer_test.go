@@ -110,7 +110,7 @@ func TestCheckReadable_NewerData_IsRefused(t *testing.T) {
 		"a damaged entry, Raft's to see": {logOf(1, tick[:1]), snapshotsOf()},
 		"a damaged snapshot, as well":    {logOf(1), snapshotsOf([]byte("sidelock"))},
 	} {
-		if err := checkReadable(c.logs, c.snapshots); err != nil {
+		if err := checkReadable(c.logs, c.snapshots, new(commandGaps)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -123,6 +123,6 @@ func TestCheckReadable_NewerData_IsRefused(t *testing.T) {
 		"a snapshot":                {logOf(1), snapshotsOf(snapshot)},
 		"the newest snapshot":       {logOf(1, nil, tick), snapshotsOf(old.Bytes(), snapshot)},
 	} {
-		t.Run(name, func(t *testing.T) { wantRemedy(t, checkReadable(c.logs, c.snapshots)) })
+		t.Run(name, func(t *testing.T) { wantRemedy(t, checkReadable(c.logs, c.snapshots, new(commandGaps))) })
 	}
 }

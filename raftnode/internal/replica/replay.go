@@ -1,0 +1,75 @@
+package replica
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// After a restart, a member has its log but must still apply it, which can take seconds. Raft elects by the
+// log alone, and a new leader serves nothing until it has applied all of it. A member that is replaying
+// therefore does not report ready, campaigns last, is not chosen as a successor, and hands over leadership
+// if it is elected anyway.
+
+// commitIndexTimeout is how long a member waits for the commit index after the leader's first response.
+const commitIndexTimeout = 3 * time.Second
+
+// Replaying reports whether the log with which this member started has commands that may be committed, and that
+// it has not applied yet. It returns false on an agent.
+func (r *Replica) Replaying() bool {
+	m := r.Member()
+	if m == nil || r.Leading() != nil {
+		return false
+	}
+	if _, caughtUp := m.fresh.reached(r.Applied()); caughtUp {
+		return false
+	}
+	target := m.startIndex
+	if leaderApplied, _, heard := m.fresh.target(); heard {
+		target = min(target, leaderApplied) // the rest may never be committed
+	}
+	return m.gaps.skip(r.Applied(), target) < target
+}
+
+// HasAppliedLog reports whether this member has applied as much of its own log as it can. It returns true on an
+// agent. A member that Raft's traffic does not reach never learns the commit index, so it stops waiting for that
+// commitIndexTimeout after it first heard from the leader.
+func (r *Replica) HasAppliedLog() bool {
+	m := r.Member()
+	if m == nil {
+		return true
+	}
+	if m.Applied() < m.Committed() {
+		return false
+	}
+	_, since, heard := m.fresh.target()
+	return !r.Replaying() || heard && r.cfg.Clock.Boot()-since > r.port.Within(commitIndexTimeout)
+}
+
+// yieldWhileReplaying transfers leadership if this new leader is still applying committed entries after an
+// election timeout, and another voter could serve. The returned function stops it.
+func (r *Replica) yieldWhileReplaying(ctx context.Context, m *Member) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var done sync.WaitGroup
+	done.Go(func() {
+		ticker := time.NewTicker(r.cfg.Timing.Election)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-ticker.C:
+			}
+			c, _ := m.Configuration()
+			if applied, committed := m.Applied(), m.Committed(); applied < committed && r.group.Successor(c) != "" {
+				r.cfg.Log.Info("transferring leadership while the log is being applied",
+					"applied_index", applied, "commit_index", committed)
+				r.HandOver(ctx)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		done.Wait()
+	}
+}
