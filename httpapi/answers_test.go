@@ -11,7 +11,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 const made = lease.ID("sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ")
@@ -76,8 +76,8 @@ func TestAnswersToCommandsAreAsDocumented(t *testing.T) {
 	} {
 		method, target, _ := strings.Cut(tc.call, " ")
 		node := newFakeNode()
-		node.do = func(context.Context, lease.Command) (raftnode.Outcome, error) {
-			return raftnode.Outcome{Result: tc.result, ValidFor: 14960 * time.Millisecond}, nil
+		node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
+			return locks.Outcome{Result: tc.result, ValidFor: 14960 * time.Millisecond}, nil
 		}
 		body := ""
 		if method != "POST" && !strings.Contains(target, "leases") {
@@ -127,8 +127,8 @@ func TestAnswersToQueriesAreAsDocumented(t *testing.T) {
 			`{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","explicit":true,"owner":"web-0","ttl_ms":15000,"expires_in_ms":9000,"metadata":{"build":"7\"é"},"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waits":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
 	} {
 		node := newFakeNode()
-		node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-			return tc.answer, raftnode.ReadInfo{Index: 913}, nil
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+			return tc.answer, locks.ReadInfo{Index: 913}, nil
 		}
 		if resp, got := answerTo(t, node, formRequest("GET", tc.target, "")); resp.StatusCode != 200 || got != tc.want {
 			t.Errorf("%s: %d\n got %s\nwant %s", tc.target, resp.StatusCode, got, tc.want)
@@ -180,8 +180,8 @@ func TestDescriptionIsServed(t *testing.T) {
 func TestHeldFor_AfterOutage_CountsWallClock(t *testing.T) {
 	h := lease.Holder{Owner: "web-0", Token: 17, Held: time.Second, GrantedWall: time.Now().Add(-time.Hour).UnixMicro()}
 	node := newFakeNode()
-	node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-		return lease.Answer{Info: &lease.Info{Space: q.Space, Name: q.Name, Holders: []lease.Holder{h}}}, raftnode.ReadInfo{},
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		return lease.Answer{Info: &lease.Info{Space: q.Space, Name: q.Name, Holders: []lease.Holder{h}}}, locks.ReadInfo{},
 			nil
 	}
 	for _, path := range []string{"/v1/locks/a", "/v1/elections/a"} {

@@ -6,12 +6,10 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"time"
 
 	"github.com/gin-gonic/gin"
 
 	"github.com/sidelock/sidelock/httpapi/keys"
-	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
@@ -40,7 +38,7 @@ type Config struct {
 // that outlive their request.
 type API struct {
 	config   Config
-	node     Node // records its commands in the audit log, if there is one
+	node     Node
 	recorder Recorder
 	log      *slog.Logger
 	clock    raftnode.Clock
@@ -79,9 +77,6 @@ func New(c Config) *API {
 		nodeName: []string{c.Node.Status().Name},
 
 		stateEncoder: make(chan struct{}, 1),
-	}
-	if c.Audit != nil {
-		a.node = auditedNode{c.Node, c.Audit}
 	}
 	a.lists.most, a.lists.log = MaxInFlight, a.log
 	a.answers.most, a.answers.log = MaxInFlight, a.log
@@ -193,70 +188,6 @@ func NewServer(h http.Handler, log *slog.Logger, limit *ConnLimit) *http.Server 
 	}
 	return s
 }
-
-// Node is the part of a *raftnode.Node that the API uses. Its methods are described there and in
-// raftnode/internal/locks. Errors are *raftnode.Error. A refusal by the state machine is not an
-// error: it is an Outcome or an Answer with a Code. All methods may be called concurrently.
-type Node interface {
-	Do(ctx context.Context, c lease.Command) (raftnode.Outcome, error)
-	RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (raftnode.Outcome, error)
-	// AcquireUntil ends the wait when over is closed; nil: never.
-	AcquireUntil(ctx context.Context, c lease.Command, wait time.Duration, over <-chan struct{}) (raftnode.Outcome, error)
-	// Start and StartHold do not wait. They call done once, and it must not block.
-	Start(ctx context.Context, c lease.Command, done func(raftnode.Outcome, error))
-	StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-		done func(Holding, raftnode.Outcome, error))
-	// Resume is StartHold for names that the leases hold already.
-	Resume(ctx context.Context, list []lease.Command, changed func(i int),
-		done func(i int, h Holding, out raftnode.Outcome, err error))
-	// Withdraw gives up what an acquire was granted, because its caller will never be told.
-	Withdraw(c lease.Command)
-	// Holding is only set if the code of the outcome is OK.
-	Hold(ctx context.Context, c lease.Command, wait time.Duration) (Holding, raftnode.Outcome, error)
-
-	Query(ctx context.Context, q lease.Query, c raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error)
-	QueryChange(ctx context.Context, q lease.Query, c raftnode.Consistency, after uint64,
-		wait time.Duration) (lease.Answer, raftnode.ReadInfo, error)
-	Confirm(ctx context.Context) error // has a time limit of its own
-
-	Subscribe(ctx context.Context, after *raftnode.EventID, f raftnode.Filter) (Subscription, error)
-	EventMembers() []string
-	DialEvents(ctx context.Context, member string) (net.Conn, error)
-
-	// These ask no other node.
-	Status() raftnode.Status
-	MinTTL() time.Duration
-	Level() lease.Level // the feature level of the group
-	Leads(election string) (token lease.Token, validFor time.Duration, yes bool)
-	Keeps() []raftnode.Keeping
-	Losses() []raftnode.Loss
-	Draining() bool
-	Ending() <-chan struct{}
-
-	RemoveMember(ctx context.Context, id string) error
-}
-
-// Holding is a *raftnode.Hold.
-type Holding interface {
-	Changed() <-chan struct{}
-	State() raftnode.HoldState
-	EndWait()
-	End(raftnode.Ending)
-	Released()
-}
-
-// Subscription is a *raftnode.Subscription.
-type Subscription interface {
-	Next(ctx context.Context) (raftnode.Delivery, error)
-	Position() raftnode.EventID
-	Index() uint64
-	Age() time.Duration
-}
-
-var (
-	_ Holding      = (*raftnode.Hold)(nil)
-	_ Subscription = (*raftnode.Subscription)(nil)
-)
 
 // Recorder records metrics of requests.
 type Recorder interface {

@@ -1,18 +1,22 @@
 package httpapi_test
 
 import (
+	"context"
 	"log/slog"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/consul"
+	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
-// events returns the events of an audit log, and fails the test if a line lacks the key.
-func events(t *testing.T, log *safeBuffer, key string) (all string) {
+// auditEvents returns the events of an audit log, and fails the test if a line lacks the key.
+func auditEvents(t *testing.T, log *safeBuffer, key string) (all string) {
 	t.Helper()
 	for _, line := range regexp.MustCompile(`msg=(\w+) (.*)\n`).FindAllStringSubmatch(log.String(), -1) {
 		all += line[1] + " "
@@ -29,17 +33,17 @@ func TestAudit_HoldThatWaits_RecordsGrantAndDisconnect(t *testing.T) {
 		Audit: slog.New(slog.NewTextHandler(log, nil))})
 	s := open(t, addr, post("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
 	s.line()
-	if got := events(t, log, "team"); got != "" {
+	if got := auditEvents(t, log, "team"); got != "" {
 		t.Errorf("while it waits: %s", got)
 	}
-	h.become(func(now *raftnode.HoldState) { *now = holding })
+	h.become(func(now *locks.HoldState) { *now = holding })
 	s.line()
-	if got := events(t, log, "team"); got != "granted " {
+	if got := auditEvents(t, log, "team"); got != "granted " {
 		t.Errorf("when it holds: %s", got)
 	}
 	_ = s.conn.Close()
 	receive(t, h.ended)
-	if got := events(t, log, "team"); got != "granted released " {
+	if got := auditEvents(t, log, "team"); got != "granted released " {
 		t.Errorf("in the end: %s", got)
 	}
 }
@@ -55,7 +59,33 @@ func TestAudit_CandidateThatAsks_RecordsItsLeadOnce(t *testing.T) {
 			t.Errorf("status %d", resp.StatusCode)
 		}
 	}
-	if got := events(t, log, "team"); got != "granted " {
+	if got := auditEvents(t, log, "team"); got != "granted " {
 		t.Error(got)
+	}
+}
+
+func TestAudit_Write_RecordsWriterTokenAndVersion(t *testing.T) {
+	node, log := newFakeNode(), &safeBuffer{}
+	node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+		out := granted(c)
+		out.Version = 43
+		return out, nil
+	}
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		session := consul.Session{ID: consulSession, TTL: "15s"}
+		return lease.Answer{Lease: &lease.Result{Remaining: time.Minute, Metadata: session.Metadata(keys.Unrestricted)}},
+			locks.ReadInfo{}, nil
+	}
+	h := httpapi.New(httpapi.Config{Node: node, Clock: new(handClock), Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
+	ask(t, h, formRequest("PUT", "/v1/values/job", "value=1&token=17"))
+	ask(t, h, formRequest("PUT", "/v1/kv/config?acquire="+consulSession, "new"))
+	for _, want := range []string{
+		`msg=value_stored .*lock=job .*token=17 version=43\n`,
+		`msg=granted .*lock=config .*token=1763846400000042 `,
+		`msg=value_stored .*lock=config .*token=1763846400000042 version=43\n`,
+	} {
+		if !regexp.MustCompile(want).MatchString(log.String()) {
+			t.Errorf("no record matches %s in:\n%s", want, log)
+		}
 	}
 }

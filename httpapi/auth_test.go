@@ -16,7 +16,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 	"github.com/sidelock/sidelock/test/support/testca"
 )
@@ -147,8 +147,8 @@ func TestRefusalSaysWhatTheKeyLacks(t *testing.T) {
 func TestAdministratorsKeyForcesARelease(t *testing.T) {
 	log := &safeBuffer{}
 	node := newFakeNode()
-	node.do = func(_ context.Context, c lease.Command) (raftnode.Outcome, error) {
-		return raftnode.Outcome{Result: lease.Result{Owner: "web-0", Token: c.Token}}, nil
+	node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+		return locks.Outcome{Result: lease.Result{Owner: "web-0", Token: c.Token}}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile),
 		Logger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
@@ -207,10 +207,10 @@ func TestKeysAreAskedForAtTheAPIAlone(t *testing.T) {
 // attaches it only to names that its key reaches.
 func TestLeaseIsACapabilityAndItsNamesAreChecked(t *testing.T) {
 	node := newFakeNode()
-	node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		return lease.Answer{Lease: &lease.Result{Explicit: true, Owner: "o",
 				Places: []lease.Place{{Space: lease.Locks, Name: "team-b", Standing: lease.Holding, Token: 5}}}},
-			raftnode.ReadInfo{Index: 1}, nil
+			locks.ReadInfo{Index: 1}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile)}).Handler()
 	for call, want := range map[string]int{"PUT /v1/leases/" + chosen: 200, "GET /v1/leases/" + chosen: 200,
@@ -250,8 +250,8 @@ func TestQuota_KeyWithMaxLeases_GoesWithTheCommand(t *testing.T) {
 			t.Errorf("%s without a quota: %d for %q", path, c.Quota, c.Account)
 		}
 	}
-	node.do = func(context.Context, lease.Command) (raftnode.Outcome, error) {
-		return raftnode.Outcome{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailRecentOfKey}}, nil
+	node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
+		return locks.Outcome{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailRecentOfKey}}, nil
 	}
 	resp := ask(t, h, withKey(formRequest("POST", "/v1/leases", ""), apitest.TeamKey))
 	if d := problemOf(t, resp); resp.StatusCode != 429 || d.Code != "quota_exceeded" || !strings.Contains(d.Detail, "ended too many leases") {

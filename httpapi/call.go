@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"runtime/debug"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // call is one request during its handling.
@@ -29,7 +31,9 @@ type call struct {
 	// proposed is true once a command was passed to the node. From then on, an internal failure is
 	// an unknown outcome.
 	proposed bool
-	lease    lease.ID // lease of that command
+	lease    lease.ID     // lease of that command
+	audit    *auditEntry  // of that command
+	auditLog *slog.Logger // has the attributes of the caller; nil without an audit log
 
 	access
 	name    string    // the name in the path, if any
@@ -120,7 +124,7 @@ func (q *call) admit(d *listenerPolicy) (p *problem) {
 		q.caller = q.identify(q.r)
 	}
 	if q.api.config.Audit != nil {
-		q.r = q.r.WithContext(context.WithValue(q.r.Context(), callerKey{}, q.describeCaller()))
+		q.auditLog = q.api.config.Audit.With(q.describeCaller()...)
 	}
 	return nil
 }
@@ -237,7 +241,7 @@ func (q *call) failure(code lease.Code) *problem {
 func (q *call) context() (context.Context, context.CancelFunc) {
 	ctx := q.r.Context()
 	if q.v.wait > 0 && q.mayReturn() {
-		ctx = raftnode.CutOff(ctx)
+		ctx = locks.CutOff(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout+q.v.wait)
 	if q.key == keys.Unrestricted || q.v.wait == 0 {
@@ -249,7 +253,7 @@ func (q *call) context() (context.Context, context.CancelFunc) {
 
 // do executes a command and returns its result, and sets the header with its index. It returns a
 // refusal by the state machine as a problem.
-func (q *call) do(c lease.Command) (raftnode.Outcome, *problem) {
+func (q *call) do(c lease.Command) (locks.Outcome, *problem) {
 	ctx, cancel := q.context()
 	defer cancel()
 	out, err := q.propose(ctx, c)
@@ -274,21 +278,23 @@ func (q *call) permit(c *lease.Command) *problem {
 	if p := q.lacks(needs); p != nil {
 		return p
 	}
-	q.proposed, q.lease = true, c.Lease
+	q.proposed, q.lease, q.audit = true, c.Lease, q.newAuditEntry(c)
 	return nil
 }
 
-func (q *call) propose(ctx context.Context, c lease.Command) (raftnode.Outcome, error) {
+func (q *call) propose(ctx context.Context, c lease.Command) (out locks.Outcome, err error) {
 	if p := q.permit(&c); p != nil {
-		return raftnode.Outcome{}, &raftnode.Error{Code: p.code, Detail: p.detail}
+		return locks.Outcome{}, &raftnode.Error{Code: p.code, Detail: p.detail}
 	}
 	switch {
 	case c.Op == lease.OpAcquire && c.Space == lease.Locks:
-		return q.api.node.AcquireUntil(ctx, c, q.v.wait, nil)
+		out, err = q.api.node.AcquireUntil(ctx, c, q.v.wait, nil)
 	case c.Op == lease.OpRenew && q.v.wait > 0:
-		return q.api.node.RenewUntilChange(ctx, c, q.v.wait)
+		out, err = q.api.node.RenewUntilChange(ctx, c, q.v.wait)
+	default:
+		out, err = q.api.node.Do(ctx, c)
 	}
-	out, err := q.api.node.Do(ctx, c)
+	q.audit.record(&out, err)
 	if c.Op == lease.OpForceRelease && err == nil && out.Code == lease.OK {
 		q.api.log.Info("forced release", kindOf(c.Space).name, c.Name, "owner", out.Owner, "fencing_token", uint64(out.Token),
 			"reason", c.Why, "immediate", c.Immediate, "key", q.key.Name)
@@ -298,7 +304,7 @@ func (q *call) propose(ctx context.Context, c lease.Command) (raftnode.Outcome, 
 
 // unsettled returns a problem for an error or a refusal, and nil for a success. It copies a
 // refusal, so that out is not allocated.
-func (q *call) unsettled(out *raftnode.Outcome, err error) *problem {
+func (q *call) unsettled(out *locks.Outcome, err error) *problem {
 	switch {
 	case err != nil:
 		return q.failed(err)
@@ -314,7 +320,7 @@ func (q *call) query(ask lease.Query) (lease.Answer, *problem) {
 	ctx, cancel := q.context()
 	defer cancel()
 	var answer lease.Answer
-	var info raftnode.ReadInfo
+	var info locks.ReadInfo
 	var err error
 	if q.v.given.has(pIndex) {
 		if p := q.api.watches.open(q.caller, tooManyWatches); p != nil {
@@ -346,12 +352,12 @@ func (q *call) query(ask lease.Query) (lease.Answer, *problem) {
 // readAt sets the headers with the index of a read and, for a local read, its staleness. If an
 // answer needs several reads, the index is that of the first one, and the staleness is the
 // greatest.
-func (q *call) readAt(info raftnode.ReadInfo) {
+func (q *call) readAt(info locks.ReadInfo) {
 	h := q.gin.Writer.Header()
 	if _, set := h[indexHeader]; !set {
 		q.index(info.Index)
 	}
-	if q.v.consistency == raftnode.Local {
+	if q.v.consistency == locks.Local {
 		q.staleness = max(q.staleness, info.Staleness)
 		h[stalenessHeader] = []string{strconv.FormatInt(q.staleness.Milliseconds(), 10)}
 	}

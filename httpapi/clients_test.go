@@ -10,18 +10,19 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
 func TestHoldsAreListedWithWhatIsInJeopardyFirst(t *testing.T) {
 	node := newFakeNode()
-	node.keeps = []raftnode.Keeping{
-		{Space: lease.Locks, Name: "job.a", Owner: "web-0", HoldState: raftnode.HoldState{Standing: lease.Holding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
-		{Space: lease.Locks, Name: "job.b", Owner: "web-1", Request: true, HoldState: raftnode.HoldState{Standing: lease.Waiting, Position: 2, TTL: 10 * time.Second}},
-		{Space: lease.Elections, Name: "job.c", Owner: "web-2", HoldState: raftnode.HoldState{Standing: lease.Holding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
-		{Space: lease.Locks, Name: "other", Owner: "web-3", HoldState: raftnode.HoldState{Standing: lease.Holding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, Doubt: raftnode.NoLeader}},
+	node.keeps = []locks.Keeping{
+		{Space: lease.Locks, Name: "job.a", Owner: "web-0", HoldState: locks.HoldState{Standing: lease.Holding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
+		{Space: lease.Locks, Name: "job.b", Owner: "web-1", Request: true, HoldState: locks.HoldState{Standing: lease.Waiting, Position: 2, TTL: 10 * time.Second}},
+		{Space: lease.Elections, Name: "job.c", Owner: "web-2", HoldState: locks.HoldState{Standing: lease.Holding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
+		{Space: lease.Locks, Name: "other", Owner: "web-3", HoldState: locks.HoldState{Standing: lease.Holding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, Doubt: raftnode.NoLeader}},
 	}
-	node.losses = []raftnode.Loss{
+	node.losses = []locks.Loss{
 		{Space: lease.Locks, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", Doubt: raftnode.NoQuorum, Ago: 1500 * time.Millisecond},
 		{Space: lease.Elections, Name: "other.2", Owner: "web-5", Token: 5, Reason: "forced", Why: "it hung", Ago: time.Minute},
 	}

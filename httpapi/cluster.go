@@ -8,6 +8,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // getCluster returns the group as this node last knew it, so that the call works during an outage.
@@ -42,7 +43,7 @@ func getRaftLeader(q *call) *problem {
 }
 
 func clusterStatus(q *call) (raftnode.Status, *problem) {
-	if q.v.given.has(pConsistency) && q.v.consistency != raftnode.Local {
+	if q.v.given.has(pConsistency) && q.v.consistency != locks.Local {
 		return raftnode.Status{}, &problem{code: api.InvalidConsistency, param: "consistency",
 			detail: "this call says what the sidecar last knew, so it can only be local; /readyz?quorum=1 asks for a Raft leader now"}
 	}
@@ -122,6 +123,9 @@ func removeMember(q *call) *problem {
 	if err := q.api.node.RemoveMember(ctx, id); err != nil {
 		return notRemoved(q, err)
 	}
+	if q.auditLog != nil {
+		q.auditLog.Info("member_removed", "member", gone.Name, "id", id)
+	}
 	q.api.log.Info("member removed", "id", id, "name", gone.Name, "role", string(gone.Role), "key", q.key.Name)
 	return q.reply(&api.Removed{
 		State: "removed", MemberRef: memberRef(&gone), Role: orNull(string(gone.Role)), Healthy: gone.Healthy,
@@ -130,7 +134,7 @@ func removeMember(q *call) *problem {
 
 // memberByID returns the member with this ID as this sidecar knows it. For an unknown member it
 // sets only the ID and the name.
-func memberByID(n Node, id string) raftnode.Member {
+func memberByID(n Cluster, id string) raftnode.Member {
 	for _, m := range n.Status().Members {
 		if m.ID == id {
 			return m

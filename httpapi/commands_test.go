@@ -12,7 +12,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 const chosen = "0123456789abcdefABCDEF"
@@ -92,8 +92,8 @@ func TestDeadlineIsFiveSecondsPlusTheWait(t *testing.T) {
 		}
 		left = time.Until(deadline)
 	}
-	node.do = func(ctx context.Context, c lease.Command) (raftnode.Outcome, error) { see(ctx); return granted(c), nil }
-	node.acquire = func(ctx context.Context, c lease.Command, w time.Duration) (raftnode.Outcome, error) {
+	node.do = func(ctx context.Context, c lease.Command) (locks.Outcome, error) { see(ctx); return granted(c), nil }
+	node.acquire = func(ctx context.Context, c lease.Command, w time.Duration) (locks.Outcome, error) {
 		see(ctx)
 		wait = max(wait, w)
 		return granted(c), nil
@@ -126,9 +126,9 @@ func TestQueriesSayWhatIsAsked(t *testing.T) {
 		for _, local := range []bool{false, true} {
 			node := newFakeNode()
 			var got lease.Query
-			var how raftnode.Consistency
+			var how locks.Consistency
 			status := node.status
-			node.query = func(ctx context.Context, q lease.Query, c raftnode.Consistency) (lease.Answer, raftnode.ReadInfo,
+			node.query = func(ctx context.Context, q lease.Query, c locks.Consistency) (lease.Answer, locks.ReadInfo,
 				error) {
 				got, how = q, c
 				return (&fakeNode{status: status}).Query(ctx, q, c)
@@ -138,8 +138,8 @@ func TestQueriesSayWhatIsAsked(t *testing.T) {
 				full += map[bool]string{true: "&", false: "?"}[strings.Contains(target, "?")] + "consistency=local"
 			}
 			resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("GET", full, ""))
-			if got != want || (how == raftnode.Local) != local {
-				t.Errorf("%s: %+v, local %v", full, got, how == raftnode.Local)
+			if got != want || (how == locks.Local) != local {
+				t.Errorf("%s: %+v, local %v", full, got, how == locks.Local)
 			}
 			if resp.Header.Get("Sidelock-Index") != "913" || resp.Header.Get("Sidelock-Node") != "n1" {
 				t.Errorf("%s: headers %v", full, resp.Header)

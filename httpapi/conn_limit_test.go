@@ -19,7 +19,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
@@ -33,10 +33,10 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	node, waiting := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (raftnode.Outcome, error) {
+	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
 		waiting <- struct{}{}
 		<-ctx.Done()
-		return raftnode.Outcome{}, ctx.Err()
+		return locks.Outcome{}, ctx.Err()
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	s, done := httpapi.NewServer(h, nil, httpapi.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
@@ -87,10 +87,10 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 func TestConnectionLimit_AllWait_RenewalsPass(t *testing.T) {
 	const most = 7
 	node, waiting := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (raftnode.Outcome, error) {
+	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
 		waiting <- struct{}{}
 		<-ctx.Done()
-		return raftnode.Outcome{}, ctx.Err()
+		return locks.Outcome{}, ctx.Err()
 	}
 	api := httpapi.New(httpapi.Config{Node: node, Connections: most + 1}).Handler()
 	ctx, stop := context.WithCancel(t.Context())
@@ -264,7 +264,7 @@ func TestRequestWithoutItsBodyIsAnsweredAndOver(t *testing.T) {
 func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode()
-		node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (raftnode.Outcome, error) {
+		node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
 			ctx, cancel := context.WithTimeout(ctx, wait)
 			defer cancel()
 			if <-ctx.Done(); ctx.Err() != context.DeadlineExceeded {

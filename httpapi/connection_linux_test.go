@@ -10,7 +10,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // TestListen_ClientDoesNotRead_KernelKeepsLittle: what the kernel keeps counts in the memory of the
@@ -75,10 +75,10 @@ func TestListen_ClientSendsAhead_KernelKeepsLittle(t *testing.T) {
 // A close behind unread data does not arrive. The request would wait for a client that has left.
 func TestAcquire_ClientSendsMuchAhead_IsGivenUp(t *testing.T) {
 	node, gaveUp := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (raftnode.Outcome, error) {
+	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.Outcome, error) {
 		<-ctx.Done()
 		close(gaveUp)
-		return raftnode.Outcome{}, ctx.Err()
+		return locks.Outcome{}, ctx.Err()
 	}
 	client, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node}))
 	if err != nil {

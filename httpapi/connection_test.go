@@ -15,6 +15,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 func TestWaitEndsWhenTheClientHangsUp(t *testing.T) {
@@ -33,11 +34,11 @@ func TestWaitEndsWhenTheClientHangsUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			node, recorded := newFakeNode(), make(recorder, 10)
 			waiting, left := make(chan struct{}), make(chan error, 1)
-			node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (raftnode.Outcome, error) {
+			node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
 				close(waiting)
 				<-ctx.Done()
 				left <- ctx.Err()
-				return raftnode.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
+				return locks.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
 			}
 			conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node, Recorder: recorded}))
 			if err != nil {
@@ -79,9 +80,9 @@ func TestWaitEndsWhenTheClientHangsUp(t *testing.T) {
 func TestAcquire_ClientGone_AnswersUnknownOutcome(t *testing.T) {
 	ctx, hangUp := context.WithCancel(t.Context())
 	node := newFakeNode()
-	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (raftnode.Outcome, error) {
+	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.Outcome, error) {
 		hangUp()
-		return raftnode.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
+		return locks.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
 	}
 	w := httptest.NewRecorder()
 	httpapi.New(httpapi.Config{Node: node}).Handler().ServeHTTP(w, formRequest("POST", "/v1/locks/a", "").WithContext(ctx))
@@ -146,8 +147,8 @@ func TestConnectionOutlivesLargeAnswersAndSlowWaits(t *testing.T) {
 	for i := range infos {
 		infos[i] = lease.Info{Name: fmt.Sprintf("lock-%d", i), Holders: []lease.Holder{holder}}
 	}
-	node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-		return lease.Answer{Infos: infos}, raftnode.ReadInfo{Index: 1}, nil
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		return lease.Answer{Infos: infos}, locks.ReadInfo{Index: 1}, nil
 	}
 	conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node}))
 	if err != nil {

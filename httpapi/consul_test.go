@@ -14,6 +14,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi/consul"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 const consulSession = "0a0a0a0a-0000-4000-8000-000000000000"
@@ -31,14 +32,14 @@ func TestConsul_LeftOut_IsNotThere(t *testing.T) {
 
 func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 	node := newFakeNode()
-	node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		grant := consul.Grant{Session: consulSession, Closed: consul.MinClosed}
 		holder := lease.Holder{Token: 17, Value: grant.Encode(), ExpiresIn: time.Minute}
 		in := lease.Info{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, Stored: &lease.StoredValue{Data: "me", CreateIndex: 700}}
 		if q.Kind == lease.QueryNames {
-			return lease.Answer{Valued: 900, Infos: []lease.Info{in, {Name: "app:next", Index: 800, Stored: in.Stored}}}, raftnode.ReadInfo{}, nil
+			return lease.Answer{Valued: 900, Infos: []lease.Info{in, {Name: "app:next", Index: 800, Stored: in.Stored}}}, locks.ReadInfo{}, nil
 		}
-		return lease.Answer{Info: &in}, raftnode.ReadInfo{}, nil
+		return lease.Answer{Info: &in}, locks.ReadInfo{}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Clock: new(handClock)}).Handler()
 	const entry = `{"LockIndex":17,"Key":"app/lock","Flags":0,"Value":"bWU=","Session":"` + consulSession +
@@ -60,12 +61,12 @@ func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 func TestConsul_StatusCodes_MatchDescription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode()
-		node.query = func(ctx context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+		node.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 			if q.Name == "cut-off" {
 				<-ctx.Done()
-				return lease.Answer{}, raftnode.ReadInfo{}, &raftnode.Error{Code: raftnode.NoLeader}
+				return lease.Answer{}, locks.ReadInfo{}, &raftnode.Error{Code: raftnode.NoLeader}
 			}
-			return lease.Answer{Info: new(lease.Info)}, raftnode.ReadInfo{}, nil
+			return lease.Answer{Info: new(lease.Info)}, locks.ReadInfo{}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node, Clock: bubbleClock{time.Now()}}).Handler()
 		for _, c := range []struct {

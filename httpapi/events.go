@@ -12,6 +12,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
 )
 
 const lastEventHeader = "Last-Event-Id"
@@ -37,7 +38,7 @@ func streamEvents(q *call) *problem {
 	defer q.api.streams.leave(q.caller)
 	ctx, cancel := streamContext(q)
 	defer cancel()
-	f := raftnode.Filter{Space: q.v.kind, Prefix: keys.Common(spans), Reaches: q.key.Reaches}
+	f := events.Filter{Space: q.v.kind, Prefix: keys.Common(spans), Reaches: q.key.Reaches}
 	begin, done := q.context()
 	sub, err := q.api.node.Subscribe(begin, after, f)
 	done()
@@ -82,7 +83,7 @@ func streamContext(q *call) (context.Context, context.CancelFunc) {
 // resumeAt returns the position after which the caller wants to continue, or nil for a new stream.
 // The header takes precedence over the parameter, because a browser that reconnects sends it with
 // the original URL.
-func resumeAt(q *call) (*raftnode.EventID, *problem) {
+func resumeAt(q *call) (*events.ID, *problem) {
 	for _, id := range q.r.Header[lastEventHeader] {
 		if p := q.v.set(pSince, id); p != nil {
 			return nil, p
@@ -97,7 +98,7 @@ func resumeAt(q *call) (*raftnode.EventID, *problem) {
 
 // next waits for the next delivery and sends it, or sends an alive frame after a pause. An error ends
 // the stream: the client has disconnected or is too slow, or this sidecar is shutting down.
-func (s *stream) next(ctx context.Context, sub Subscription, f raftnode.Filter) error {
+func (s *stream) next(ctx context.Context, sub events.Subscription, f events.Filter) error {
 	wait, cancel := context.WithDeadline(ctx, s.lastFrame.Add(EventsAliveEvery))
 	defer cancel()
 	d, err := sub.Next(wait)
@@ -121,7 +122,7 @@ func (s *stream) next(ctx context.Context, sub Subscription, f raftnode.Filter) 
 // state sends a whole state as a sequence of frames. Only the last frame has an ID, so a client that
 // reconnects before it starts over. The client has StateWrite to receive all frames; time spent
 // waiting for other streams does not count.
-func (s *stream) state(ctx context.Context, d raftnode.Delivery, f raftnode.Filter) error {
+func (s *stream) state(ctx context.Context, d events.Delivery, f events.Filter) error {
 	next, stop := iter.Pull(s.q.stateFrames(d, f))
 	defer stop()
 	for remaining := StateWrite; remaining > 0; {
@@ -176,7 +177,7 @@ func (s *stream) encodeStateFrame(ctx context.Context, next func() (*api.StateEv
 }
 
 // stateFrames splits a state into events of about maxStateFrame bytes. It yields at least one event.
-func (q *call) stateFrames(d raftnode.Delivery, f raftnode.Filter) iter.Seq[*api.StateEvent] {
+func (q *call) stateFrames(d events.Delivery, f events.Filter) iter.Seq[*api.StateEvent] {
 	newEvent := func() *api.StateEvent {
 		return &api.StateEvent{
 			Event: "state", Index: d.State.Index(), Locks: []api.Lock{}, Elections: []api.Election{}, More: true,
@@ -205,7 +206,7 @@ func (q *call) stateFrames(d raftnode.Delivery, f raftnode.Filter) iter.Seq[*api
 
 // namesInUse iterates over the locks and elections of a state that match a filter and that the
 // caller may see.
-func (q *call) namesInUse(state *lease.Snapshot, f raftnode.Filter) iter.Seq2[lease.Space, *lease.Info] {
+func (q *call) namesInUse(state *lease.Snapshot, f events.Filter) iter.Seq2[lease.Space, *lease.Info] {
 	return func(yield func(lease.Space, *lease.Info) bool) {
 		for _, space := range []lease.Space{lease.Locks, lease.Elections} {
 			var page lease.Answer
@@ -229,7 +230,7 @@ func (q *call) namesInUse(state *lease.Snapshot, f raftnode.Filter) iter.Seq2[le
 	}
 }
 
-func (s *stream) event(h *raftnode.Event) {
+func (s *stream) event(h *events.Event) {
 	ev := &h.Event
 	line := &api.ChangeEvent{
 		Event: ev.Kind.String(), ID: h.ID.String(), Kind: kindOf(ev.Space).name, Name: ev.Name, Owner: ev.Owner,

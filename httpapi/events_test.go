@@ -15,38 +15,39 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // fakeSub delivers what a test gives it, and then nothing.
-type fakeSub struct{ deliveries chan raftnode.Delivery }
+type fakeSub struct{ deliveries chan events.Delivery }
 
-var _ httpapi.Subscription = fakeSub{}
+var _ events.Subscription = fakeSub{}
 
-func (s fakeSub) Next(ctx context.Context) (raftnode.Delivery, error) {
+func (s fakeSub) Next(ctx context.Context) (events.Delivery, error) {
 	select {
 	case d, ok := <-s.deliveries:
 		if !ok {
-			return d, raftnode.ErrTooSlow
+			return d, events.ErrTooSlow
 		}
 		return d, nil
 	case <-ctx.Done():
-		return raftnode.Delivery{}, ctx.Err()
+		return events.Delivery{}, ctx.Err()
 	}
 }
 
-func (fakeSub) Position() raftnode.EventID { return raftnode.EventID{Index: 930} }
-func (fakeSub) Index() uint64              { return 928 }
-func (fakeSub) Age() time.Duration         { return 7 * time.Millisecond }
+func (fakeSub) Position() events.ID { return events.ID{Index: 930} }
+func (fakeSub) Index() uint64       { return 928 }
+func (fakeSub) Age() time.Duration  { return 7 * time.Millisecond }
 
 // subscribed is a node whose subscribers get what their filter selects of these deliveries, and are then
 // cut off as too slow.
-func subscribed(deliveries ...raftnode.Delivery) *fakeNode {
+func subscribed(deliveries ...events.Delivery) *fakeNode {
 	n := newFakeNode()
-	n.subscribe = func(_ context.Context, _ *raftnode.EventID, f raftnode.Filter) (httpapi.Subscription, error) {
-		s := fakeSub{make(chan raftnode.Delivery, len(deliveries))}
+	n.subscribe = func(_ context.Context, _ *events.ID, f events.Filter) (events.Subscription, error) {
+		s := fakeSub{make(chan events.Delivery, len(deliveries))}
 		for _, d := range deliveries {
-			excluded := func(e raftnode.Event) bool { return !f.Wants(&e.Event) }
+			excluded := func(e events.Event) bool { return !f.Wants(&e.Event) }
 			d.Events = slices.DeleteFunc(slices.Clone(d.Events), excluded)
 			if d.State != nil || len(d.Events) > 0 {
 				s.deliveries <- d
@@ -91,7 +92,7 @@ func TestEventStreamBeginsWithTheWholeStateInParts(t *testing.T) {
 }
 
 func wantInParts(t *testing.T, locks int, metadata ...lease.Pair) {
-	state := raftnode.Delivery{State: stateOf(t, locks, metadata...), ID: raftnode.EventID{Index: 914}}
+	state := events.Delivery{State: stateOf(t, locks, metadata...), ID: events.ID{Index: 914}}
 	s := open(t, serve(t, httpapi.Config{Node: subscribed(state)}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	var names []string
 	parts, queued, elections := 0, 0, 0
@@ -148,7 +149,7 @@ func (w *slowWriter) Write(b []byte) (int, error) {
 
 // TestStateIsNotKeptForeverForWhoTakesItSlowly: each frame alone is taken in time.
 func TestStateIsNotKeptForeverForWhoTakesItSlowly(t *testing.T) {
-	state := raftnode.Delivery{State: stateOf(t, 40_000), ID: raftnode.EventID{Index: 914}}
+	state := events.Delivery{State: stateOf(t, 40_000), ID: events.ID{Index: 914}}
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{ResponseRecorder: httptest.NewRecorder()}
 		begin := time.Now()
@@ -161,11 +162,11 @@ func TestStateIsNotKeptForeverForWhoTakesItSlowly(t *testing.T) {
 
 func TestEventStreamTellsWhatHappened(t *testing.T) {
 	at := time.Date(2026, 11, 24, 9, 30, 0, 0, time.UTC).UnixMicro()
-	event := func(ordinal uint32, e lease.Event) raftnode.Event {
+	event := func(ordinal uint32, e lease.Event) events.Event {
 		e.Owner, e.Wall, e.Via, e.Lease = "web-0", at, "n1", chosen
-		return raftnode.Event{Event: e, ID: raftnode.EventID{Index: 915, Ordinal: ordinal}}
+		return events.Event{Event: e, ID: events.ID{Index: 915, Ordinal: ordinal}}
 	}
-	d := raftnode.Delivery{Events: []raftnode.Event{
+	d := events.Delivery{Events: []events.Event{
 		event(1, lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Token: 17,
 			Waited: 1200 * time.Millisecond}),
 		event(2, lease.Event{Kind: lease.EventForced, Space: lease.Elections, Name: "b", Token: 16, Value: "v",
@@ -204,12 +205,12 @@ func TestEventStreamTellsWhatHappened(t *testing.T) {
 // TestEventStream_SnapshotInstalled_SendsStateAgain has a subscription deliver the state once more,
 // as it does if the sidecar does not know what happened meanwhile.
 func TestEventStream_SnapshotInstalled_SendsStateAgain(t *testing.T) {
-	state := func(index uint64) raftnode.Delivery {
-		return raftnode.Delivery{State: stateOf(t, 1), ID: raftnode.EventID{Index: index}}
+	state := func(index uint64) events.Delivery {
+		return events.Delivery{State: stateOf(t, 1), ID: events.ID{Index: index}}
 	}
-	granted := raftnode.Delivery{Events: []raftnode.Event{{
+	granted := events.Delivery{Events: []events.Event{{
 		Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Token: 17},
-		ID:    raftnode.EventID{Index: 915, Ordinal: 1},
+		ID:    events.ID{Index: 915, Ordinal: 1},
 	}}}
 	node := subscribed(state(914), granted, state(9000))
 	s := open(t, serve(t, httpapi.Config{Node: node}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -226,18 +227,18 @@ func TestEventStreamGoesOnWhereItsReaderSays(t *testing.T) {
 		target string
 		header string
 		after  string
-		filter raftnode.Filter
+		filter events.Filter
 	}{
-		{"/v1/events", "", "", raftnode.Filter{}},
-		{"/v1/events?after=913.2", "", "913.2", raftnode.Filter{}},
-		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", raftnode.Filter{Space: lease.Locks, Prefix: "app."}}, // as a browser comes back
-		{"/v1/events?kind=election", "", "", raftnode.Filter{Space: lease.Elections}},
+		{"/v1/events", "", "", events.Filter{}},
+		{"/v1/events?after=913.2", "", "913.2", events.Filter{}},
+		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", events.Filter{Space: lease.Locks, Prefix: "app."}}, // as a browser comes back
+		{"/v1/events?kind=election", "", "", events.Filter{Space: lease.Elections}},
 	} {
 		n := subscribed()
-		var after *raftnode.EventID
-		var filter raftnode.Filter
+		var after *events.ID
+		var filter events.Filter
 		inner := n.subscribe
-		n.subscribe = func(ctx context.Context, a *raftnode.EventID, f raftnode.Filter) (httpapi.Subscription, error) {
+		n.subscribe = func(ctx context.Context, a *events.ID, f events.Filter) (events.Subscription, error) {
 			after, filter = a, f
 			return inner(ctx, a, f)
 		}
@@ -260,8 +261,8 @@ func TestEventStreamGoesOnWhereItsReaderSays(t *testing.T) {
 func TestEventStreamEndsWithItsSidecar(t *testing.T) {
 	n := newFakeNode()
 	n.ending = make(chan struct{})
-	n.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
-		return fakeSub{make(chan raftnode.Delivery)}, nil
+	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+		return fakeSub{make(chan events.Delivery)}, nil
 	}
 	s := open(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	close(n.ending)
@@ -272,8 +273,8 @@ func TestEventStreamEndsWithItsSidecar(t *testing.T) {
 
 func TestHeadOfAStreamDoesNotHang(t *testing.T) {
 	n := subscribed()
-	n.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
-		return fakeSub{make(chan raftnode.Delivery)}, nil
+	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+		return fakeSub{make(chan events.Delivery)}, nil
 	}
 	if resp := ask(t, httpapi.New(httpapi.Config{Node: n}).Handler(),
 		formRequest(http.MethodHead, "/v1/events", "")); resp.StatusCode != 200 {
@@ -283,7 +284,7 @@ func TestHeadOfAStreamDoesNotHang(t *testing.T) {
 
 func TestHistoryShowsWhoWhenAndWhy(t *testing.T) {
 	n := newFakeNode()
-	n.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	n.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		past := []lease.Event{
 			{Kind: lease.EventGranted, Owner: "web-0", Token: 17, Via: "n1", Wall: time.Now().Add(-time.Hour).UnixMicro()},
 			{Kind: lease.EventForced, Owner: "web-0", Token: 17, Via: "n1", Waited: 2 * time.Second, Held: 59 * time.Second, Quiet: 4 * time.Second, Why: "stuck"},
@@ -292,7 +293,7 @@ func TestHistoryShowsWhoWhenAndWhy(t *testing.T) {
 			t.Errorf("asked %+v", q)
 		}
 		return lease.Answer{Index: 913, Info: &lease.Info{Name: q.Name, Index: 912}, History: past, Notable: past[1:]},
-			raftnode.ReadInfo{Index: 913}, nil
+			locks.ReadInfo{Index: 913}, nil
 	}
 	resp := ask(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("GET", "/v1/elections/boss/history", ""))
 	body, _ := io.ReadAll(resp.Body)
@@ -316,8 +317,8 @@ func TestHistoryShowsWhoWhenAndWhy(t *testing.T) {
 
 func TestForcedReleaseIsForAdministratorsAlone(t *testing.T) {
 	n := newFakeNode()
-	n.do = func(_ context.Context, c lease.Command) (raftnode.Outcome, error) {
-		return raftnode.Outcome{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, FreeIn: 8 * time.Second}},
+	n.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+		return locks.Outcome{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, FreeIn: 8 * time.Second}},
 			nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})

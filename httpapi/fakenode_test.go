@@ -14,6 +14,8 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
@@ -21,21 +23,21 @@ import (
 type fakeNode struct {
 	resumed atomic.Int32 // commands that resume holds
 
-	do      func(context.Context, lease.Command) (raftnode.Outcome, error)
-	acquire func(context.Context, lease.Command, time.Duration) (raftnode.Outcome, error)
-	until   func(ctx context.Context, over <-chan struct{}) (raftnode.Outcome, error) // AcquireUntil; nil: acquire
-	query   func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error)
+	do      func(context.Context, lease.Command) (locks.Outcome, error)
+	acquire func(context.Context, lease.Command, time.Duration) (locks.Outcome, error)
+	until   func(ctx context.Context, over <-chan struct{}) (locks.Outcome, error) // AcquireUntil; nil: acquire
+	query   func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error)
 	confirm func(context.Context) error
 	status  raftnode.Status
 	remove  func(ctx context.Context, id string) error
 	least   time.Duration // MinTTL
 
-	hold      func(context.Context, lease.Command, time.Duration) (httpapi.Holding, raftnode.Outcome, error)
-	subscribe func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error)
+	hold      func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.Outcome, error)
+	subscribe func(context.Context, *events.ID, events.Filter) (events.Subscription, error)
 	members   []string // that send events to this agent
 	dial      func(ctx context.Context, member string) (net.Conn, error)
-	keeps     []raftnode.Keeping
-	losses    []raftnode.Loss
+	keeps     []locks.Keeping
+	losses    []locks.Loss
 	leads     string        // the election that a candidate of this sidecar leads
 	ending    chan struct{} // nil: never
 	after     uint64        // of the last QueryChange
@@ -89,7 +91,7 @@ func (n *fakeNode) proposed() int {
 	return len(n.commands)
 }
 
-func (n *fakeNode) Do(ctx context.Context, c lease.Command) (raftnode.Outcome, error) {
+func (n *fakeNode) Do(ctx context.Context, c lease.Command) (locks.Outcome, error) {
 	n.record(c)
 	if n.do != nil {
 		return n.do(ctx, c)
@@ -97,7 +99,7 @@ func (n *fakeNode) Do(ctx context.Context, c lease.Command) (raftnode.Outcome, e
 	return granted(c), nil
 }
 
-func (n *fakeNode) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (raftnode.Outcome, error) {
+func (n *fakeNode) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
 	n.record(c)
 	switch {
 	case n.acquire != nil:
@@ -109,7 +111,7 @@ func (n *fakeNode) Acquire(ctx context.Context, c lease.Command, wait time.Durat
 }
 
 func (n *fakeNode) AcquireUntil(ctx context.Context, c lease.Command, wait time.Duration,
-	over <-chan struct{}) (raftnode.Outcome, error) {
+	over <-chan struct{}) (locks.Outcome, error) {
 	if n.until != nil {
 		n.record(c)
 		return n.until(ctx, over)
@@ -117,14 +119,14 @@ func (n *fakeNode) AcquireUntil(ctx context.Context, c lease.Command, wait time.
 	return n.Acquire(ctx, c, wait)
 }
 
-func (n *fakeNode) Start(ctx context.Context, c lease.Command, done func(raftnode.Outcome, error)) {
+func (n *fakeNode) Start(ctx context.Context, c lease.Command, done func(locks.Outcome, error)) {
 	go func() { done(n.Acquire(ctx, c, 0)) }()
 }
 
 func (n *fakeNode) Withdraw(c lease.Command) { n.withdrawn <- c }
 
 func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-	done func(httpapi.Holding, raftnode.Outcome, error)) {
+	done func(locks.Hold, locks.Outcome, error)) {
 	go func() {
 		h, out, err := n.Hold(ctx, c, wait)
 		if fake, ok := h.(*fakeHold); ok {
@@ -139,14 +141,14 @@ func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Dur
 }
 
 func (n *fakeNode) Resume(ctx context.Context, list []lease.Command, changed func(int),
-	done func(int, httpapi.Holding, raftnode.Outcome, error)) {
+	done func(int, locks.Hold, locks.Outcome, error)) {
 	n.resumed.Add(1)
 	for i, c := range list {
-		n.StartHold(ctx, c, 0, func() { changed(i) }, func(h httpapi.Holding, out raftnode.Outcome, err error) { done(i, h, out, err) })
+		n.StartHold(ctx, c, 0, func() { changed(i) }, func(h locks.Hold, out locks.Outcome, err error) { done(i, h, out, err) })
 	}
 }
 
-func (n *fakeNode) Query(ctx context.Context, q lease.Query, c raftnode.Consistency) (lease.Answer, raftnode.ReadInfo,
+func (n *fakeNode) Query(ctx context.Context, q lease.Query, c locks.Consistency) (lease.Answer, locks.ReadInfo,
 	error) {
 	if n.query != nil {
 		return n.query(ctx, q, c)
@@ -161,22 +163,22 @@ func (n *fakeNode) Query(ctx context.Context, q lease.Query, c raftnode.Consiste
 	case lease.QueryLease:
 		a.Lease = &lease.Result{Explicit: true, Owner: "web-0", TTL: 15 * time.Second, Remaining: time.Second}
 	}
-	return a, raftnode.ReadInfo{Index: 913, Staleness: 7 * time.Millisecond}, nil
+	return a, locks.ReadInfo{Index: 913, Staleness: 7 * time.Millisecond}, nil
 }
 
-func (n *fakeNode) QueryChange(ctx context.Context, q lease.Query, c raftnode.Consistency, after uint64,
-	wait time.Duration) (lease.Answer, raftnode.ReadInfo, error) {
+func (n *fakeNode) QueryChange(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
+	wait time.Duration) (lease.Answer, locks.ReadInfo, error) {
 	n.after, n.waited = after, wait
 	return n.Query(ctx, q, c)
 }
 
-func (n *fakeNode) RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (raftnode.Outcome,
+func (n *fakeNode) RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome,
 	error) {
 	n.waited = wait
 	return n.Do(ctx, c)
 }
 
-func (n *fakeNode) Hold(ctx context.Context, c lease.Command, wait time.Duration) (httpapi.Holding, raftnode.Outcome,
+func (n *fakeNode) Hold(ctx context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.Outcome,
 	error) {
 	n.record(c)
 	n.mu.Lock()
@@ -185,10 +187,10 @@ func (n *fakeNode) Hold(ctx context.Context, c lease.Command, wait time.Duration
 	if n.hold != nil {
 		return n.hold(ctx, c, wait)
 	}
-	return nil, raftnode.Outcome{Result: lease.Result{Code: lease.LockHeld, Index: 913}}, nil
+	return nil, locks.Outcome{Result: lease.Result{Code: lease.LockHeld, Index: 913}}, nil
 }
 
-func (n *fakeNode) Subscribe(ctx context.Context, after *raftnode.EventID, f raftnode.Filter) (httpapi.Subscription,
+func (n *fakeNode) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription,
 	error) {
 	if n.subscribe == nil {
 		return nil, &raftnode.Error{Code: raftnode.NotReady, Detail: "not caught up"}
@@ -203,12 +205,14 @@ func (n *fakeNode) Leads(election string) (lease.Token, time.Duration, bool) {
 	return 1763846400000042, 14960 * time.Millisecond, true
 }
 
-func (n *fakeNode) Keeps() []raftnode.Keeping { return n.keeps }
-func (n *fakeNode) Losses() []raftnode.Loss   { return n.losses }
+func (n *fakeNode) Keeps() []locks.Keeping { return n.keeps }
+func (n *fakeNode) Losses() []locks.Loss   { return n.losses }
 
 func (n *fakeNode) Ending() <-chan struct{} { return n.ending }
 
 func (n *fakeNode) Status() raftnode.Status { return n.status }
+
+func (n *fakeNode) Index() uint64 { return n.status.AppliedIndex }
 
 func (n *fakeNode) Draining() bool { return n.status.Draining }
 
@@ -231,7 +235,7 @@ func (n *fakeNode) Confirm(ctx context.Context) error {
 }
 
 // granted is the outcome of a command that did what it was for.
-func granted(c lease.Command) raftnode.Outcome {
+func granted(c lease.Command) locks.Outcome {
 	r := lease.Result{Index: 913, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL, Limit: c.Limit, Value: c.Value,
 		Metadata: c.Metadata}
 	switch c.Op {
@@ -244,7 +248,7 @@ func granted(c lease.Command) raftnode.Outcome {
 	case lease.OpRenewLease:
 		r.Owner, r.TTL = "web-0", 15*time.Second
 	}
-	return raftnode.Outcome{Result: r, ValidFor: r.TTL - 40*time.Millisecond}
+	return locks.Outcome{Result: r, ValidFor: r.TTL - 40*time.Millisecond}
 }
 
 var checker = sync.OnceValues(func() (*openapicheck.Checker, error) { return openapicheck.New(api.OpenAPI()) })
@@ -294,11 +298,11 @@ func ask(t testing.TB, h http.Handler, r *http.Request) *http.Response {
 // quietNode keeps no record, for measuring.
 type quietNode struct{ *fakeNode }
 
-func (n *quietNode) Do(_ context.Context, c lease.Command) (raftnode.Outcome, error) {
+func (n *quietNode) Do(_ context.Context, c lease.Command) (locks.Outcome, error) {
 	return granted(c), nil
 }
 
 func (n *quietNode) AcquireUntil(_ context.Context, c lease.Command, _ time.Duration,
-	_ <-chan struct{}) (raftnode.Outcome, error) {
+	_ <-chan struct{}) (locks.Outcome, error) {
 	return granted(c), nil
 }

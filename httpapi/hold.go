@@ -12,6 +12,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // hold sends a stream for as long as the client keeps the connection open. Only a close by the
@@ -32,26 +33,19 @@ func (k *kind) hold(q *call) *problem {
 		return p
 	}
 	place, out, err := q.api.node.Hold(ctx, c, wait)
-	if p := q.unsettled(&out, err); p != nil {
+	hold, p := q.beginHold(place, &out, err)
+	if p != nil {
 		return p
 	}
-	h := holder{q: q, kind: k, place: place, lease: out.Lease, arrived: arrived,
-		every: min(out.TTL/3, HoldAliveEvery), lastPosition: -1}
-	// The zero value does not release the place. After an internal error the client may still rely
-	// on it.
-	var end raftnode.Ending
-	defer func() {
-		end.Told = h.told
-		place.End(end)
-	}()
+	h := holdStream{clientHold: hold, kind: k, lease: out.Lease, arrived: arrived, every: min(out.TTL/3, HoldAliveEvery)}
+	why := holdDetached // after a panic, the client may still rely on the hold
+	defer func() { h.end(why) }()
 	if h.gone() {
-		end.Release = q.closedByClient() && !q.mayReturn()
+		why = q.connectionEnd()
 		return &problem{code: clientGone}
 	}
-	end.Latest = near(q.r)
-	h.stream = q.stream(out.Index)
-	end.Release = h.follow() && (h.told || !q.mayReturn())
-	if end.Release && !h.saidLost {
+	h.connected, h.stream = true, q.stream(out.Index)
+	if why = h.follow(); h.ending(why).Release {
 		_ = h.send(&api.HoldEvent{Event: "lost", Reason: lease.Disconnected.String()})
 	}
 	return nil
@@ -71,39 +65,29 @@ func (k *kind) openStream(q *call) *problem {
 func (k *kind) isHeld(q *call) bool {
 	ctx, cancel := q.context()
 	defer cancel()
-	a, _, err := q.api.node.Query(ctx, lease.Query{Kind: lease.QueryLease, Lease: q.v.lease}, raftnode.Linearizable)
+	a, _, err := q.api.node.Query(ctx, lease.Query{Kind: lease.QueryLease, Lease: q.v.lease}, locks.Linearizable)
 	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Places, func(p lease.Place) bool {
 		return p.Space == k.space && p.Name == q.name && p.Standing == lease.Holding
 	})
 }
 
-// holder sends the state of a hold to its client.
-type holder struct {
-	q      *call
+// holdStream encodes a hold as a stream of frames.
+type holdStream struct {
+	*clientHold
 	kind   *kind
 	stream *stream
-	place  Holding
 	lease  lease.ID
 	every  time.Duration // maximum time between two frames
 
 	arrived time.Duration // arrival of the request by the boot clock
 	at      time.Duration // time from then to the state that is being sent
 
-	told         bool // the client was told that it holds the name
-	saidLost     bool
-	inJeopardy   bool // the last frame was jeopardy
-	lastPosition int
-	lastFrame    time.Time
-	saidUntil    time.Time // end of the validity that was sent last
+	lastFrame time.Time
+	saidUntil time.Time // end of the validity that was sent last
 }
 
-func (h *holder) gone() bool { return h.q.r.Context().Err() != nil || connectionOver(h.q.r.Context()) }
-
-// closedByClient reports whether the client closed the connection, once that has ended or the
-// client no longer receives data. A close by a proxy does not count: the client may still be
-// running and rely on the last frame.
-func (q *call) closedByClient() bool {
-	return !forwarded(q.r) && closedByClient(q.r.Context(), near(q.r))
+func (h *holdStream) gone() bool {
+	return h.q.r.Context().Err() != nil || connectionOver(h.q.r.Context())
 }
 
 // mayReturn reports whether the client of a call that waits may repeat it with the same lease after the
@@ -135,82 +119,70 @@ func near(r *http.Request) bool {
 	return err == nil && addr.Addr().Unmap().IsLoopback()
 }
 
-// follow sends frames until the hold or the connection ends. It returns whether to release the
-// place.
-func (h *holder) follow() (release bool) {
+// follow sends frames until the hold or the connection ends. It returns why.
+func (h *holdStream) follow() holdEnd {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		// Read the clock before State, so that a pause in between does not extend the validity that
 		// is sent.
 		h.at = h.q.api.clock.Boot() - h.arrived
-		now := h.place.State()
+		now := h.State()
 		if now.Closing {
-			return false
+			return holdDetached
 		}
 		if now.Standing == lease.Holding && !h.told && h.gone() {
-			return h.q.closedByClient() // the client was never told of the grant
+			return h.q.connectionEnd() // the client was never told of the grant
 		}
 		if event := h.next(&now); event != nil {
 			h.lastFrame = time.Now()
 			h.saidUntil = h.lastFrame.Add(now.ValidFor)
 			if h.send(event) != nil {
-				return h.q.closedByClient()
+				return h.q.connectionEnd()
 			}
 		}
 		if now.Lost != "" {
-			return true // the lease has ended, or its client may no longer rely on it
+			return holdDetached
 		}
 		timer.Reset(h.quiet(&now))
 		select {
-		case <-h.place.Changed():
+		case <-h.Changed():
 		case <-timer.C:
 		case <-h.q.key.Life.Done():
-			return false // as in a drain: what its client holds lives out its TTL, and may be resumed with another key
+			return holdDetached // as in a drain: what its client holds lives out its TTL, and may be resumed with another key
 		case <-h.q.r.Context().Done():
-			return h.q.closedByClient()
+			return h.q.connectionEnd()
 		}
 	}
 }
 
-func (h *holder) send(event *api.HoldEvent) error {
+func (h *holdStream) send(event *api.HoldEvent) error {
 	h.stream.frame(event.Event, "", event)
 	return h.stream.send()
 }
 
-// next returns the next event, or nil if none is due.
+// next returns the next frame, or nil if none is due.
 //
-// A renewal is due at a third of the TTL. If half of the TTL has passed without one, the hold is in
-// jeopardy. A successful renewal is reported at once. Otherwise a client with a short TTL would
-// soon have to stop, because it only knows the previous deadline.
-func (h *holder) next(now *raftnode.HoldState) *api.HoldEvent {
-	due := time.Since(h.lastFrame) >= h.every
-	switch {
-	case now.Lost != "":
-		h.saidLost = true
+// Besides transitions, it repeats the state at least every h.every, and reports a successful renewal at once.
+// Otherwise a client with a short TTL would soon have to stop, because it only knows the previous deadline.
+func (h *holdStream) next(now *locks.HoldState) *api.HoldEvent {
+	switch h.advance(now) {
+	case holdLost:
 		return &api.HoldEvent{Event: "lost", Reason: string(now.Lost), Why: now.Why}
-	case now.Standing == lease.Waiting:
-		if now.Position == h.lastPosition && !due {
-			return nil
-		}
-		h.lastPosition = now.Position
-		return &api.HoldEvent{Event: h.kind.waiting, Position: now.Position, Lease: string(h.lease)}
-	case !h.told:
-		h.told = true
+	case holdGranted:
 		return h.valid(now, &api.HoldEvent{
 			Event: h.kind.holding, Lease: string(h.lease), Token: uint64(now.Token), TTL: millis(now.TTL),
 		})
+	case holdUnchanged:
+		renewed := h.told && now.ValidFor > time.Until(h.saidUntil)+h.every/2
+		if !renewed && time.Since(h.lastFrame) < h.every {
+			return nil
+		}
 	}
-	jeopardy := now.Jeopardy()
-	renewed := now.ValidFor > time.Until(h.saidUntil)+h.every/2
-	if !due && !renewed && jeopardy == h.inJeopardy {
-		return nil
-	}
-	if jeopardy && !h.inJeopardy {
-		h.q.api.recorder.Jeopardy()
-	}
-	h.inJeopardy = jeopardy
-	if jeopardy {
+	switch {
+	case now.Standing == lease.Waiting:
+		return &api.HoldEvent{Event: h.kind.waiting, Position: now.Position, Lease: string(h.lease)}
+	case h.inJeopardy:
 		return h.valid(now, &api.HoldEvent{Event: "jeopardy", Reason: string(notRenewed(now.Doubt))})
 	}
 	return h.valid(now, &api.HoldEvent{Event: "alive"})
@@ -223,19 +195,16 @@ func notRenewed(last lease.Code) lease.Code { return cmp.Or(last, raftnode.NoQuo
 // valid sets the validity of the hold, and at_ms, the time after the request from which it counts.
 // The client adds both to the time at which it sent the request. A line that is delayed or read
 // late therefore does not extend the validity.
-func (h *holder) valid(now *raftnode.HoldState, l *api.HoldEvent) *api.HoldEvent {
+func (h *holdStream) valid(now *locks.HoldState, l *api.HoldEvent) *api.HoldEvent {
 	l.At, l.ValidFor = new(millis(h.at)), new(millis(now.ValidFor))
 	return l
 }
 
 // quiet returns the time until the next frame is due, unless something changes.
-func (h *holder) quiet(now *raftnode.HoldState) time.Duration {
+func (h *holdStream) quiet(now *locks.HoldState) time.Duration {
 	d := h.every - time.Since(h.lastFrame)
 	if now.Standing == lease.Holding {
-		d = min(d, now.ValidFor)
-		if left := now.ValidFor - now.TTL/2; left > 0 {
-			d = min(d, left+time.Millisecond)
-		}
+		d = min(d, untilNextTransition(now))
 	}
 	return max(d, 0)
 }
@@ -250,7 +219,7 @@ func listClients(q *call) *problem {
 	if _, p := q.spans(q.v.prefix); p != nil {
 		return p
 	}
-	var urgent, calm []raftnode.Keeping
+	var urgent, calm []locks.Keeping
 	for _, k := range q.api.node.Keeps() {
 		switch {
 		case !strings.HasPrefix(k.Name, q.v.prefix) || !q.key.Reaches(k.Name):
@@ -271,7 +240,7 @@ func listClients(q *call) *problem {
 	return q.reply(list)
 }
 
-func keeping(k *raftnode.Keeping) api.ConnectedClient {
+func keeping(k *locks.Keeping) api.ConnectedClient {
 	kind := kindOf(k.Space)
 	out := api.ConnectedClient{
 		Kind: kind.name, Name: k.Name, Owner: k.Owner, State: kind.waiting, Stream: !k.Request, Position: k.Position,
@@ -286,7 +255,7 @@ func keeping(k *raftnode.Keeping) api.ConnectedClient {
 	return out
 }
 
-func loss(l *raftnode.Loss) api.Loss {
+func loss(l *locks.Loss) api.Loss {
 	return api.Loss{
 		Kind: kindOf(l.Space).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
 		Why: orNull(l.Why), NotRenewed: orNull(string(l.Doubt)), LostAgo: millis(l.Ago),

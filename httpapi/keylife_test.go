@@ -17,6 +17,8 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
@@ -62,8 +64,8 @@ func TestStreamsOfARemovedKeyEndAsInADrain(t *testing.T) {
 			ring := ringOf(t, apitest.KeysFile)
 			h := newFakeHold(holding)
 			node := holdNode(h)
-			node.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
-				return fakeSub{make(chan raftnode.Delivery)}, nil
+			node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+				return fakeSub{make(chan events.Delivery)}, nil
 			}
 			addr := serve(t, httpapi.Config{Node: node, Keys: ring})
 			events := open(t, addr, get("/v1/events", apitest.TeamKey))
@@ -132,23 +134,23 @@ func TestWaitsOfARemovedKeyEnd(t *testing.T) {
 				return &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "the caller hung up", Err: ctx.Err()}
 			}
 			node := newFakeNode()
-			node.acquire = func(ctx context.Context, command lease.Command, _ time.Duration) (raftnode.Outcome, error) {
+			node.acquire = func(ctx context.Context, command lease.Command, _ time.Duration) (locks.Outcome, error) {
 				err := wait(ctx)
 				if c.granted {
 					return granted(command), nil
 				}
-				return raftnode.Outcome{}, err
+				return locks.Outcome{}, err
 			}
-			node.do = func(ctx context.Context, _ lease.Command) (raftnode.Outcome, error) {
-				return raftnode.Outcome{}, wait(ctx)
+			node.do = func(ctx context.Context, _ lease.Command) (locks.Outcome, error) {
+				return locks.Outcome{}, wait(ctx)
 			}
-			node.query = func(ctx context.Context, _ lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo,
+			node.query = func(ctx context.Context, _ lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo,
 				error) {
 				err := wait(ctx)
 				if c.granted {
 					err = nil
 				}
-				return lease.Answer{Index: 9, Info: &lease.Info{Name: "team-a"}}, raftnode.ReadInfo{Index: 9}, err
+				return lease.Answer{Index: 9, Info: &lease.Info{Name: "team-a"}}, locks.ReadInfo{Index: 9}, err
 			}
 			h := httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler()
 			w, done := httptest.NewRecorder(), make(chan struct{})

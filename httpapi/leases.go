@@ -7,7 +7,7 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 func createLease(q *call) *problem {
@@ -66,7 +66,7 @@ func newLease(q *call, op lease.Op) lease.Command {
 }
 
 // statusOf returns 201 if the command has created something, and 200 otherwise.
-func statusOf(out *raftnode.Outcome) int {
+func statusOf(out *locks.Outcome) int {
 	if out.Created {
 		return http.StatusCreated
 	}

@@ -7,15 +7,15 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 func TestChangeLimits_Given_OnlyTheseChange(t *testing.T) {
 	node := newFakeNode()
 	now := lease.DefaultSettings()
-	node.do = func(_ context.Context, c lease.Command) (raftnode.Outcome, error) {
+	node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
 		now = now.With(*c.Settings)
-		return raftnode.Outcome{Result: lease.Result{Settings: &now}}, nil
+		return locks.Outcome{Result: lease.Result{Settings: &now}}, nil
 	}
 	api := httpapi.New(httpapi.Config{Node: node})
 	for _, step := range []struct{ body, want string }{

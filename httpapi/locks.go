@@ -11,7 +11,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // kind is a type of name: lock or election. Its methods are the handlers that both share, and its
@@ -21,12 +21,12 @@ type kind struct {
 	space   lease.Space
 	waiting string // events of a hold stream: waiting and holding
 	holding string
-	grant   func(name string, out raftnode.Outcome) any // a grant, or a place in the queue
+	grant   func(name string, out locks.Outcome) any // a grant, or a place in the queue
 	state   func(*lease.Info) any
 	page    func(*lease.Answer) any // one page of a list
 }
 
-var locks = &kind{
+var lockKind = &kind{
 	name: "lock", space: lease.Locks, waiting: "queued", holding: "held", grant: lockGrant,
 	state: func(in *lease.Info) any { return new(lockState(in)) },
 	page: func(page *lease.Answer) any {
@@ -34,7 +34,7 @@ var locks = &kind{
 	},
 }
 
-var elections = &kind{
+var electionKind = &kind{
 	name: "election", space: lease.Elections, waiting: "standby", holding: "leading",
 	grant: candidacy,
 	state: func(in *lease.Info) any { return new(electionState(in)) },
@@ -45,9 +45,9 @@ var elections = &kind{
 
 func kindOf(s lease.Space) *kind {
 	if s == lease.Elections {
-		return elections
+		return electionKind
 	}
-	return locks
+	return lockKind
 }
 
 func (k *kind) acquire(q *call) *problem {
@@ -80,7 +80,7 @@ func (k *kind) acquisition(q *call) lease.Command {
 	if len(q.v.names) > 1 {
 		c.More = q.v.names[1:]
 	}
-	c.Wait = q.v.wait > 0 || k == elections
+	c.Wait = q.v.wait > 0 || k == electionKind
 	return c
 }
 
@@ -113,7 +113,7 @@ func (k *kind) get(q *call) *problem {
 // getHolder sends the holder of a lock with the fencing token in the path. A store that cannot compare
 // tokens itself asks for it.
 func getHolder(q *call) *problem {
-	answer, p := locks.about(q, lease.QueryName)
+	answer, p := lockKind.about(q, lease.QueryName)
 	if p != nil {
 		return p
 	}
@@ -266,7 +266,7 @@ func acquireTogether(q *call) *problem {
 	if p := q.useNames(); p != nil {
 		return p
 	}
-	return locks.acquire(q)
+	return lockKind.acquire(q)
 }
 
 // useNames checks a call for several locks at once, and makes the first one the name of the call.

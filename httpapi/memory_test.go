@@ -22,7 +22,8 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/testca"
 )
 
@@ -84,15 +85,15 @@ func TestInFlight_SlowReaders_CutsOffTheSlowest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := subscribed()
 		state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-		node.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
-			s := fakeSub{make(chan raftnode.Delivery, 1)}
-			s.deliveries <- raftnode.Delivery{State: state}
+		node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+			s := fakeSub{make(chan events.Delivery, 1)}
+			s.deliveries <- events.Delivery{State: state}
 			return s, nil
 		}
 		large := holder
 		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
-		node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-			return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, raftnode.ReadInfo{Index: 1}, nil
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+			return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
 		}
 		api := httpapi.New(httpapi.Config{Node: node}).Handler()
 		const readers = 200
@@ -142,8 +143,8 @@ func TestInFlight_CutOffAnswersLinger_ListsWait(t *testing.T) {
 		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", size)}}
 		info := lease.Info{Name: "a", Holders: []lease.Holder{large}}
 		node := newFakeNode()
-		node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-			return lease.Answer{Info: &info, Infos: []lease.Info{info}}, raftnode.ReadInfo{Index: 1}, nil
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+			return lease.Answer{Info: &info, Infos: []lease.Info{info}}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		var untaken atomic.Int64
@@ -255,7 +256,7 @@ func heapInUse() int {
 
 func TestBody_RequestWaits_IsNotKept(t *testing.T) {
 	node, begun, goOn := newFakeNode(), make(chan struct{}), make(chan struct{})
-	node.acquire = func(_ context.Context, c lease.Command, _ time.Duration) (raftnode.Outcome, error) {
+	node.acquire = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Outcome, error) {
 		begun <- struct{}{}
 		<-goOn
 		return granted(c), nil
@@ -284,10 +285,10 @@ func TestList_ManyAtOnce_AreRefusedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
 		var asked atomic.Int64
-		node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 			asked.Add(1)
 			<-goOn
-			return lease.Answer{}, raftnode.ReadInfo{Index: 1}, nil
+			return lease.Answer{}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		codes := make(chan int, 100)
@@ -317,12 +318,12 @@ func TestInFlight_ListsWait_CutOffNobody(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
 		large := holder
 		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
-		node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 			if q.Kind == lease.QueryNames {
 				<-goOn
-				return lease.Answer{}, raftnode.ReadInfo{Index: 1}, nil
+				return lease.Answer{}, locks.ReadInfo{Index: 1}, nil
 			}
-			return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, raftnode.ReadInfo{Index: 1}, nil
+			return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		var all sync.WaitGroup
@@ -388,7 +389,7 @@ func TestBody_LargeOnesHalfSent_MakeRoom(t *testing.T) {
 func TestState_ClientsReadSlowly_TakeLittleMemory(t *testing.T) {
 	const streams, most = 40, 150 << 10 // bytes of each stream
 	state := stateOf(t, 4000, lease.Pair{Key: "k", Value: strings.Repeat("v", 100)})
-	h := httpapi.New(httpapi.Config{Node: subscribed(raftnode.Delivery{State: state})}).Handler()
+	h := httpapi.New(httpapi.Config{Node: subscribed(events.Delivery{State: state})}).Handler()
 	var untaken atomic.Int64
 	var done sync.WaitGroup
 	h.ServeHTTP(httptest.NewRecorder(), formRequest("GET", "/v1/events", ""))
@@ -410,7 +411,7 @@ func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams = 360
 		state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-		h := httpapi.New(httpapi.Config{Node: subscribed(raftnode.Delivery{State: state})}).Handler()
+		h := httpapi.New(httpapi.Config{Node: subscribed(events.Delivery{State: state})}).Handler()
 		var unsent atomic.Int64
 		var done sync.WaitGroup
 		inMemory := make(chan int64, streams)
@@ -453,9 +454,9 @@ func (w heapSampler) Write(b []byte) (int, error) {
 // The collector can fall behind on a busy machine. Here it never starts on its own.
 func TestBulkResponses_CollectorFallsBehind_HeapStaysBounded(t *testing.T) {
 	state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-	node := subscribed(raftnode.Delivery{State: state})
-	node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-		return state.Answer(q), raftnode.ReadInfo{Index: 1}, nil
+	node := subscribed(events.Delivery{State: state})
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		return state.Answer(q), locks.ReadInfo{Index: 1}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))

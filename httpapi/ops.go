@@ -52,7 +52,7 @@ func metricsPage(q *call) *problem {
 	if q.api.config.MetricsHandler == nil {
 		return notFound(q)
 	}
-	q.index(q.api.node.Status().AppliedIndex)
+	q.index(q.api.node.Index())
 	page := collector{q.gin.Writer, &q.out, http.StatusOK}
 	q.api.config.MetricsHandler.ServeHTTP(&page, q.r)
 	q.send(page.status, page.Header()["Content-Type"])

@@ -16,6 +16,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 type document struct {
@@ -55,8 +56,8 @@ func TestRefusalsOfTheStateMachineAreProblems(t *testing.T) {
 			continue
 		}
 		node := newFakeNode()
-		node.do = func(context.Context, lease.Command) (raftnode.Outcome, error) {
-			return raftnode.Outcome{Result: lease.Result{Code: code, Index: 7, Param: "owner", QueueLength: 1,
+		node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
+			return locks.Outcome{Result: lease.Result{Code: code, Index: 7, Param: "owner", QueueLength: 1,
 				Holders: []lease.Holder{holder}, RetryAfter: 1100 * time.Millisecond}}, nil
 		}
 		// A release can be refused in the most ways, but not as held; an acquire not for its token.
@@ -90,8 +91,8 @@ func TestRefusalsOfTheStateMachineAreProblems(t *testing.T) {
 
 func TestHeldLockShowsHoldersWithoutTheirLeases(t *testing.T) {
 	node := newFakeNode()
-	node.do = func(context.Context, lease.Command) (raftnode.Outcome, error) {
-		return raftnode.Outcome{Result: lease.Result{Code: lease.LockHeld, QueueLength: 1,
+	node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
+		return locks.Outcome{Result: lease.Result{Code: lease.LockHeld, QueueLength: 1,
 			Holders: []lease.Holder{holder, gone}}}, nil
 	}
 	_, got := answerTo(t, node, formRequest("POST", "/v1/locks/deploy", ""))
@@ -103,13 +104,13 @@ func TestHeldLockShowsHoldersWithoutTheirLeases(t *testing.T) {
 
 func TestEndedLeaseSaysWhyAndWhen(t *testing.T) {
 	node := newFakeNode()
-	node.do = func(context.Context, lease.Command) (raftnode.Outcome, error) {
-		return raftnode.Outcome{Result: lease.Result{Code: lease.LeaseEnded, Reason: lease.Forced,
+	node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
+		return locks.Outcome{Result: lease.Result{Code: lease.LeaseEnded, Reason: lease.Forced,
 			EndedAgo: 1500 * time.Millisecond, Why: "stuck"}}, nil
 	}
-	node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		ended := lease.Result{Code: lease.LeaseEnded, Reason: lease.Forced, EndedAgo: 1500 * time.Millisecond, Why: "stuck"}
-		return lease.Answer{Code: lease.LeaseEnded, Lease: &ended, Index: 7}, raftnode.ReadInfo{Index: 7}, nil
+		return lease.Answer{Code: lease.LeaseEnded, Lease: &ended, Index: 7}, locks.ReadInfo{Index: 7}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	for _, r := range []*http.Request{formRequest("PUT", "/v1/locks/a", "lease="+chosen),
@@ -124,9 +125,9 @@ func TestEndedLeaseSaysWhyAndWhen(t *testing.T) {
 
 func TestStaleTokenOfAReadIs412(t *testing.T) {
 	node := newFakeNode()
-	node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		return lease.Answer{Code: lease.StaleToken, Info: &lease.Info{Name: "a", Holders: []lease.Holder{holder}}},
-			raftnode.ReadInfo{Index: 7}, nil
+			locks.ReadInfo{Index: 7}, nil
 	}
 	resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("GET", "/v1/locks/a/holders/5", ""))
 	if d := problemOf(t, resp); resp.StatusCode != 412 || d.Code != "stale_token" || len(d.Holders) != 1 {
@@ -138,7 +139,7 @@ func TestFailuresOfReplicationAreProblems(t *testing.T) {
 	for _, code := range httpapi.CodesIn(httpapi.ReplicaCodes) {
 		node := newFakeNode()
 		fail := &raftnode.Error{Code: code, Detail: "what is wrong", Err: errors.New("secret cause")}
-		node.do = func(context.Context, lease.Command) (raftnode.Outcome, error) { return raftnode.Outcome{}, fail }
+		node.do = func(context.Context, lease.Command) (locks.Outcome, error) { return locks.Outcome{}, fail }
 		resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("POST", "/v1/locks/a", ""))
 		d := problemOf(t, resp)
 		want := 503
@@ -166,19 +167,19 @@ func TestFailuresOfReplicationAreProblems(t *testing.T) {
 // Whatever goes wrong after a command was given away, the answer must not say that nothing
 // happened.
 func TestFailureAfterProposingIsAnUnknownOutcome(t *testing.T) {
-	for name, do := range map[string]func() (raftnode.Outcome, error){
-		"an error of no known kind": func() (raftnode.Outcome, error) { return raftnode.Outcome{}, errors.New("disk on fire") },
-		"an error of no known code": func() (raftnode.Outcome, error) { return raftnode.Outcome{}, &raftnode.Error{Code: "new_code"} },
-		"a passed deadline":         func() (raftnode.Outcome, error) { return raftnode.Outcome{}, context.DeadlineExceeded },
-		"a refusal of no known code": func() (raftnode.Outcome, error) {
-			return raftnode.Outcome{Result: lease.Result{Code: "new_code"}}, nil
+	for name, do := range map[string]func() (locks.Outcome, error){
+		"an error of no known kind": func() (locks.Outcome, error) { return locks.Outcome{}, errors.New("disk on fire") },
+		"an error of no known code": func() (locks.Outcome, error) { return locks.Outcome{}, &raftnode.Error{Code: "new_code"} },
+		"a passed deadline":         func() (locks.Outcome, error) { return locks.Outcome{}, context.DeadlineExceeded },
+		"a refusal of no known code": func() (locks.Outcome, error) {
+			return locks.Outcome{Result: lease.Result{Code: "new_code"}}, nil
 		},
-		"a panic": func() (raftnode.Outcome, error) { panic("oh no") },
+		"a panic": func() (locks.Outcome, error) { panic("oh no") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log bytes.Buffer
 			node := newFakeNode()
-			node.do = func(context.Context, lease.Command) (raftnode.Outcome, error) { return do() }
+			node.do = func(context.Context, lease.Command) (locks.Outcome, error) { return do() }
 			h := httpapi.New(httpapi.Config{Node: node, Logger: slog.New(slog.NewTextHandler(&log, nil))}).Handler()
 			resp := ask(t, h, formRequest("DELETE", "/v1/locks/a", "lease="+chosen))
 			if d := problemOf(t, resp); resp.StatusCode != 504 || d.Code != "outcome_unknown" || d.Lease != chosen {
@@ -207,8 +208,8 @@ func TestFailureOfAReadIsNoUnknownOutcome(t *testing.T) {
 		"empty":    {func() error { return nil }, 500, "internal"},
 	} {
 		node := newFakeNode()
-		node.query = func(context.Context, lease.Query, raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
-			return lease.Answer{}, raftnode.ReadInfo{}, tc.fail()
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+			return lease.Answer{}, locks.ReadInfo{}, tc.fail()
 		}
 		resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("GET", "/v1/locks/a", ""))
 		if d := problemOf(t, resp); resp.StatusCode != tc.status || d.Code != tc.code {
@@ -220,8 +221,8 @@ func TestFailureOfAReadIsNoUnknownOutcome(t *testing.T) {
 func TestRetryAfterIsWholeSecondsWithinBounds(t *testing.T) {
 	for after, want := range map[time.Duration]int{0: 1, 1: 1, time.Second: 1, 1001 * time.Millisecond: 2, time.Hour: 15} {
 		node := newFakeNode()
-		node.acquire = func(context.Context, lease.Command, time.Duration) (raftnode.Outcome, error) {
-			return raftnode.Outcome{Result: lease.Result{Code: lease.WaitTimeout, RetryAfter: after}}, nil
+		node.acquire = func(context.Context, lease.Command, time.Duration) (locks.Outcome, error) {
+			return locks.Outcome{Result: lease.Result{Code: lease.WaitTimeout, RetryAfter: after}}, nil
 		}
 		resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("POST", "/v1/locks/a", "wait=1s"))
 		if got := resp.Header.Get("Retry-After"); got != strconv.Itoa(want) {

@@ -13,7 +13,8 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
@@ -40,9 +41,9 @@ func named(names ...string) *lease.Snapshot {
 // stateNode answers queries from a state, and counts them.
 func stateNode(state *lease.Snapshot, asked *int) *fakeNode {
 	n := newFakeNode()
-	n.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	n.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		*asked++
-		return state.Answer(q), raftnode.ReadInfo{Index: uint64(900 + *asked),
+		return state.Answer(q), locks.ReadInfo{Index: uint64(900 + *asked),
 			Staleness: time.Duration(*asked) * time.Millisecond}, nil
 	}
 	return n
@@ -145,13 +146,13 @@ func listAll(t *testing.T, h http.Handler, space, key, query string, limit int) 
 func TestPageOfManyRunsIsBoundedInBytes(t *testing.T) {
 	node := newFakeNode()
 	large := lease.Holder{Owner: "web-0", Token: 1, Metadata: []lease.Pair{{Key: "k", Value: strings.Repeat("v", 4000)}}}
-	node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		var a lease.Answer
 		for i := range min(q.Limit, 200) {
 			a.Infos = append(a.Infos, lease.Info{Name: fmt.Sprintf("%s%03d", q.Prefix, i),
 				Holders: []lease.Holder{large, large, large}})
 		}
-		return a, raftnode.ReadInfo{Index: 1}, nil
+		return a, locks.ReadInfo{Index: 1}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile)}).Handler()
 	w := httptest.NewRecorder()
@@ -164,20 +165,20 @@ func TestPageOfManyRunsIsBoundedInBytes(t *testing.T) {
 }
 
 func TestEventsTellOnlyOfWhatTheKeyMayRead(t *testing.T) {
-	event := func(ordinal uint32, name string) raftnode.Event {
-		return raftnode.Event{ID: raftnode.EventID{Index: 915, Ordinal: ordinal},
+	event := func(ordinal uint32, name string) events.Event {
+		return events.Event{ID: events.ID{Index: 915, Ordinal: ordinal},
 			Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: name, Owner: "o", Token: 5}}
 	}
-	var filter raftnode.Filter
-	deliveries := []raftnode.Delivery{
-		{State: named(everyName...), ID: raftnode.EventID{Index: 914}},
-		{Events: []raftnode.Event{event(1, "team-b"), event(2, "team-a-x")}},
-		{Events: []raftnode.Event{event(3, "team-b"), event(4, "team-a.9"), event(5, "z"), event(6, "team-a")}},
+	var filter events.Filter
+	deliveries := []events.Delivery{
+		{State: named(everyName...), ID: events.ID{Index: 914}},
+		{Events: []events.Event{event(1, "team-b"), event(2, "team-a-x")}},
+		{Events: []events.Event{event(3, "team-b"), event(4, "team-a.9"), event(5, "z"), event(6, "team-a")}},
 	}
 	follow := func(key, query string, through func(*testing.T, *fakeNode) *fakeNode) string {
 		node := subscribed(deliveries...)
 		inner := node.subscribe
-		node.subscribe = func(ctx context.Context, after *raftnode.EventID, f raftnode.Filter) (httpapi.Subscription, error) {
+		node.subscribe = func(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
 			filter = f
 			return inner(ctx, after, f)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
@@ -23,7 +24,7 @@ func newAgent(dial func(ctx context.Context, member string) (net.Conn, error), m
 	n := newFakeNode()
 	n.status.Role = raftnode.Agent
 	n.members, n.dial = members, dial
-	n.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
+	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 		return nil, raftnode.ErrNoReplica
 	}
 	return n
@@ -52,13 +53,13 @@ func getEvents(n *fakeNode, header ...string) *httptest.ResponseRecorder {
 
 func TestEvents_Agent_AnswersAsMember(t *testing.T) {
 	for _, accept := range []string{"*/*", "text/event-stream"} {
-		var after atomic.Pointer[raftnode.EventID]
-		event := raftnode.Event{ID: raftnode.EventID{Index: 915, Ordinal: 1},
+		var after atomic.Pointer[events.ID]
+		event := events.Event{ID: events.ID{Index: 915, Ordinal: 1},
 			Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Owner: "o", Token: 5}}
-		member := subscribed(raftnode.Delivery{State: stateOf(t, 3000), ID: raftnode.EventID{Index: 914}},
-			raftnode.Delivery{Events: []raftnode.Event{event}})
+		member := subscribed(events.Delivery{State: stateOf(t, 3000), ID: events.ID{Index: 914}},
+			events.Delivery{Events: []events.Event{event}})
 		inner := member.subscribe
-		member.subscribe = func(ctx context.Context, id *raftnode.EventID, f raftnode.Filter) (httpapi.Subscription, error) {
+		member.subscribe = func(ctx context.Context, id *events.ID, f events.Filter) (events.Subscription, error) {
 			after.Store(id)
 			return inner(ctx, id, f)
 		}
@@ -66,8 +67,8 @@ func TestEvents_Agent_AnswersAsMember(t *testing.T) {
 		if id := after.Load(); id == nil || id.String() != "913.1" {
 			t.Errorf("the member resumes after %v", id)
 		}
-		want := getEvents(subscribed(raftnode.Delivery{State: stateOf(t, 3000), ID: raftnode.EventID{Index: 914}},
-			raftnode.Delivery{Events: []raftnode.Event{event}}), "Accept", accept)
+		want := getEvents(subscribed(events.Delivery{State: stateOf(t, 3000), ID: events.ID{Index: 914}},
+			events.Delivery{Events: []events.Event{event}}), "Accept", accept)
 		if got.Code != 200 || got.Body.String() != want.Body.String() || !strings.Contains(got.Body.String(), `"915.1"`) {
 			t.Errorf("%s: the agent answers %d with %d bytes, the member with %d", accept, got.Code, got.Body.Len(),
 				want.Body.Len())
@@ -110,7 +111,7 @@ func TestEvents_AgentWithoutMember_SaysWhatToDo(t *testing.T) {
 
 // inSimulation calls f with an agent that relays the events of a member over a simulated network,
 // in fake time.
-func inSimulation(t *testing.T, sub func() httpapi.Subscription,
+func inSimulation(t *testing.T, sub func() events.Subscription,
 	f func(t *testing.T, agent *fakeNode, network *simnet.Net)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := simnet.New()
@@ -120,7 +121,7 @@ func inSimulation(t *testing.T, sub func() httpapi.Subscription,
 			t.Fatal(err)
 		}
 		member := newFakeNode()
-		member.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
+		member.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 			return sub(), nil
 		}
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: member}).PeerHandler(), nil, nil)
@@ -140,10 +141,10 @@ func (staleSub) Age() time.Duration { return time.Hour }
 // TestEvents_StaleMember_EndsAgentsStream also checks that the client gets the events that the
 // member has.
 func TestEvents_StaleMember_EndsAgentsStream(t *testing.T) {
-	sub := func() httpapi.Subscription {
-		s := staleSub{fakeSub{make(chan raftnode.Delivery, 3)}}
+	sub := func() events.Subscription {
+		s := staleSub{fakeSub{make(chan events.Delivery, 3)}}
 		for i := range uint32(3) {
-			s.deliveries <- raftnode.Delivery{Events: []raftnode.Event{{ID: raftnode.EventID{Index: 915, Ordinal: i + 1},
+			s.deliveries <- events.Delivery{Events: []events.Event{{ID: events.ID{Index: 915, Ordinal: i + 1},
 				Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a"}}}}
 		}
 		return s
@@ -164,7 +165,7 @@ func TestEvents_StaleMember_EndsAgentsStream(t *testing.T) {
 // TestEvents_SilentMember_EndsAgentsStream covers a member that is cut off without a closed
 // connection. The client resumes its stream then.
 func TestEvents_SilentMember_EndsAgentsStream(t *testing.T) {
-	sub := func() httpapi.Subscription { return fakeSub{make(chan raftnode.Delivery)} } // nothing but signs of life
+	sub := func() events.Subscription { return fakeSub{make(chan events.Delivery)} } // nothing but signs of life
 	inSimulation(t, sub, func(t *testing.T, agent *fakeNode, network *simnet.Net) {
 		time.AfterFunc(time.Minute, func() { network.Partition("agent", "member") })
 		begun := time.Now()

@@ -12,6 +12,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 const (
@@ -94,7 +95,7 @@ func (q *call) send(status int, contentType []string) {
 	h["Content-Type"] = contentType
 	if _, named := h[nodeHeader]; named {
 		if _, indexed := h[indexHeader]; !indexed {
-			q.index(q.api.node.Status().StateIndex)
+			q.index(q.api.node.Index())
 		}
 	}
 	if len(q.out.b) > LargeAnswerBytes {
@@ -218,7 +219,7 @@ func metadata(pairs []lease.Pair) map[string]string {
 	return m
 }
 
-func lockGrant(name string, out raftnode.Outcome) any {
+func lockGrant(name string, out locks.Outcome) any {
 	return &api.LockGrant{
 		Name: name, State: "held", Lease: string(out.Lease), Owner: out.Owner, Token: uint64(out.Token),
 		Limit: orNull(int(out.Limit)),
@@ -226,7 +227,7 @@ func lockGrant(name string, out raftnode.Outcome) any {
 	}
 }
 
-func candidacy(name string, out raftnode.Outcome) any {
+func candidacy(name string, out locks.Outcome) any {
 	c := &api.Candidacy{
 		Name: name, State: "standby", Lease: string(out.Lease), Owner: out.Owner, Value: out.Value,
 		Token: orNull(uint64(out.Token)),
@@ -238,12 +239,12 @@ func candidacy(name string, out raftnode.Outcome) any {
 	return c
 }
 
-func forced(name string, out *raftnode.Outcome) *api.Forced {
+func forced(name string, out *locks.Outcome) *api.Forced {
 	return &api.Forced{Name: name, State: "forced", Owner: out.Owner, Token: uint64(out.Token),
 		FreeIn: millis(out.FreeIn)}
 }
 
-func leaseGrant(out *raftnode.Outcome) *api.LeaseGrant {
+func leaseGrant(out *locks.Outcome) *api.LeaseGrant {
 	return &api.LeaseGrant{
 		Lease: string(out.Lease), Owner: out.Owner, TTL: millis(out.TTL), ValidFor: millis(out.ValidFor),
 		Places: places(out.Places),

@@ -18,31 +18,33 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // fakeHold stands as a test tells it to.
 type fakeHold struct {
 	mu      sync.Mutex
-	now     raftnode.HoldState
+	now     locks.HoldState
 	changed chan struct{}
 	ended   chan string
 }
 
-var _ httpapi.Holding = (*fakeHold)(nil)
+var _ locks.Hold = (*fakeHold)(nil)
 
-func newFakeHold(now raftnode.HoldState) *fakeHold {
+func newFakeHold(now locks.HoldState) *fakeHold {
 	return &fakeHold{now: now, changed: make(chan struct{}, 1), ended: make(chan string, 1)}
 }
 
 func (h *fakeHold) Changed() <-chan struct{} { return h.changed }
 
-func (h *fakeHold) State() raftnode.HoldState {
+func (h *fakeHold) State() locks.HoldState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.now
 }
 
-func (h *fakeHold) End(e raftnode.Ending) {
+func (h *fakeHold) End(e locks.Ending) {
 	who := map[bool]string{true: "client", false: "sidecar"}[e.Release]
 	h.ended <- fmt.Sprintf("by %s, told %v, latest %v", who, e.Told, e.Latest)
 }
@@ -51,7 +53,7 @@ func (h *fakeHold) EndWait() { h.ended <- "no longer waiting" }
 
 func (h *fakeHold) Released() { h.ended <- "released" }
 
-func (h *fakeHold) become(change func(*raftnode.HoldState)) {
+func (h *fakeHold) become(change func(*locks.HoldState)) {
 	h.mu.Lock()
 	change(&h.now)
 	h.mu.Unlock()
@@ -79,7 +81,7 @@ func (h *fakeHold) keepChanging(stop <-chan struct{}) {
 // holdNode is a node whose every hold is h.
 func holdNode(h *fakeHold) *fakeNode {
 	n := newFakeNode()
-	n.hold = func(ctx context.Context, c lease.Command, _ time.Duration) (httpapi.Holding, raftnode.Outcome, error) {
+	n.hold = func(ctx context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
 		out := granted(c)
 		out.TTL, out.Lease = 15*time.Second, chosen
 		return h, out, nil
@@ -88,8 +90,8 @@ func holdNode(h *fakeHold) *fakeNode {
 }
 
 var (
-	waiting = raftnode.HoldState{Standing: lease.Waiting, Position: 2, TTL: 15 * time.Second}
-	holding = raftnode.HoldState{Standing: lease.Holding, Token: 17, TTL: 15 * time.Second,
+	waiting = locks.HoldState{Standing: lease.Waiting, Position: 2, TTL: 15 * time.Second}
+	holding = locks.HoldState{Standing: lease.Holding, Token: 17, TTL: 15 * time.Second,
 		ValidFor: 14960 * time.Millisecond}
 )
 
@@ -169,26 +171,26 @@ func TestHoldStreamTellsWhereItsClientStands(t *testing.T) {
 			t.Errorf("%d %v", s.resp.StatusCode, s.resp.Header)
 		}
 		s.want(`{"event":"` + c.waits + `","position":2,"lease":"` + chosen + `"}`)
-		h.become(func(s *raftnode.HoldState) { s.Position = 1 })
+		h.become(func(s *locks.HoldState) { s.Position = 1 })
 		s.want(`{"event":"` + c.waits + `","position":1,"lease":"` + chosen + `"}`)
 		clock.advance(9 * time.Second)
-		h.become(func(s *raftnode.HoldState) { *s = holding })
+		h.become(func(s *locks.HoldState) { *s = holding })
 		s.want(`{"event":"` + c.holds + `","lease":"` + chosen +
 			`","token":17,"ttl_ms":15000,"at_ms":9000,"valid_for_ms":14960}`)
-		clock.advance(7461*time.Millisecond + 999*time.Microsecond)                    // what is told of time is rounded down
-		h.become(func(s *raftnode.HoldState) { s.ValidFor = 7499 * time.Millisecond }) // less than half is left
+		clock.advance(7461*time.Millisecond + 999*time.Microsecond)                 // what is told of time is rounded down
+		h.become(func(s *locks.HoldState) { s.ValidFor = 7499 * time.Millisecond }) // less than half is left
 		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":7499,"reason":"no_quorum"}`)
-		h.become(func(s *raftnode.HoldState) { s.Doubt = raftnode.NoLeader }) // nothing new to say
-		h.become(func(s *raftnode.HoldState) { s.ValidFor, s.Doubt = 14*time.Second, lease.OK })
+		h.become(func(s *locks.HoldState) { s.Doubt = raftnode.NoLeader }) // nothing new to say
+		h.become(func(s *locks.HoldState) { s.ValidFor, s.Doubt = 14*time.Second, lease.OK })
 		s.want(`{"event":"alive","at_ms":16461,"valid_for_ms":14000}`)
-		h.become(func(s *raftnode.HoldState) { s.ValidFor, s.Doubt = 6*time.Second, raftnode.NoLeader })
+		h.become(func(s *locks.HoldState) { s.ValidFor, s.Doubt = 6*time.Second, raftnode.NoLeader })
 		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":6000,"reason":"no_leader"}`)
-		h.become(func(s *raftnode.HoldState) { *s = raftnode.HoldState{Lost: "forced", Why: "stuck \"job\""} })
+		h.become(func(s *locks.HoldState) { *s = locks.HoldState{Lost: "forced", Why: "stuck \"job\""} })
 		s.want(`{"event":"lost","reason":"forced","why":"stuck \"job\""}`)
 		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
 			t.Errorf("after the loss: %q %v", rest, err)
 		}
-		if got := receive(t, h.ended); got != "by client, told true, latest true" {
+		if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
 			t.Errorf("ended %s", got)
 		}
 		for i := range 2 { // of the frames above: each time that it comes into doubt, and not each time that it is said
@@ -206,8 +208,8 @@ func TestHoldStreamTellsWhereItsClientStands(t *testing.T) {
 func TestHoldStream_SidecarPaused_LineCountsFromBeforePause(t *testing.T) {
 	h, clock := newFakeHold(holding), new(handClock)
 	n := newFakeNode()
-	n.hold = func(context.Context, lease.Command, time.Duration) (httpapi.Holding, raftnode.Outcome, error) {
-		return &pausingHold{h, clock}, raftnode.Outcome{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
+	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.Outcome, error) {
+		return &pausingHold{h, clock}, locks.Outcome{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
 			Lease: chosen}}, nil
 	}
 	s := open(t, serve(t, httpapi.Config{Node: n, Clock: clock}), post("/v1/locks/a/hold"))
@@ -220,7 +222,7 @@ type pausingHold struct {
 	clock *handClock
 }
 
-func (h *pausingHold) State() raftnode.HoldState {
+func (h *pausingHold) State() locks.HoldState {
 	defer h.clock.advance(3 * time.Second)
 	return h.fakeHold.State()
 }
@@ -230,8 +232,8 @@ func TestHolderHearsOfARenewalAtOnce(t *testing.T) {
 	h := newFakeHold(holding)
 	s := open(t, serve(t, httpapi.Config{Node: holdNode(h), Clock: new(handClock)}), post("/v1/locks/a/hold"))
 	s.line()
-	h.become(func(s *raftnode.HoldState) { s.ValidFor = 9 * time.Second }) // which the client knows itself
-	h.become(func(s *raftnode.HoldState) { s.ValidFor = 20 * time.Second })
+	h.become(func(s *locks.HoldState) { s.ValidFor = 9 * time.Second }) // which the client knows itself
+	h.become(func(s *locks.HoldState) { s.ValidFor = 20 * time.Second })
 	begin := time.Now()
 	s.want(`{"event":"alive","at_ms":0,"valid_for_ms":20000}`)
 	if took := time.Since(begin); took > httpapi.HoldAliveEvery/2 {
@@ -243,11 +245,11 @@ func TestHolderHearsOfARenewalAtOnce(t *testing.T) {
 // for here.)
 func TestHoldStreamIsNeverSilentForLong(t *testing.T) {
 	t.Parallel()
-	h := newFakeHold(raftnode.HoldState{Standing: lease.Holding, Token: 17, TTL: time.Second,
+	h := newFakeHold(locks.HoldState{Standing: lease.Holding, Token: 17, TTL: time.Second,
 		ValidFor: 990 * time.Millisecond})
 	n := holdNode(h)
-	n.hold = func(context.Context, lease.Command, time.Duration) (httpapi.Holding, raftnode.Outcome, error) {
-		return h, raftnode.Outcome{Result: lease.Result{Index: 913, TTL: time.Second}}, nil
+	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.Outcome, error) {
+		return h, locks.Outcome{Result: lease.Result{Index: 913, TTL: time.Second}}, nil
 	}
 	s := open(t, serve(t, httpapi.Config{Node: n, Clock: new(handClock)}), post("/v1/locks/a/hold?ttl=1s"))
 	s.line()
@@ -275,7 +277,7 @@ func TestServerSentEventsCarryTheSame(t *testing.T) {
 func TestHowAStreamEndsDecidesWhatBecomesOfIt(t *testing.T) {
 	for _, c := range []struct {
 		what  string
-		begin raftnode.HoldState
+		begin locks.HoldState
 		end   func(*streamClient, *fakeHold)
 		want  string
 	}{
@@ -284,10 +286,10 @@ func TestHowAStreamEndsDecidesWhatBecomesOfIt(t *testing.T) {
 		{"the client closes its half", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).CloseWrite() }, "by client, told true, latest true"},
 		{"the client leaves the line", waiting, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told false, latest true"},
 		{"a proxy in between closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by sidecar, told true, latest false"},
-		{"the sidecar drains", holding, func(_ *streamClient, h *fakeHold) { h.become(func(s *raftnode.HoldState) { s.Closing = true }) }, "by sidecar, told true, latest true"},
+		{"the sidecar drains", holding, func(_ *streamClient, h *fakeHold) { h.become(func(s *locks.HoldState) { s.Closing = true }) }, "by sidecar, told true, latest true"},
 		{"it is lost", waiting, func(_ *streamClient, h *fakeHold) {
-			h.become(func(s *raftnode.HoldState) { *s = raftnode.HoldState{Lost: raftnode.WaitOver} })
-		}, "by client, told false, latest true"},
+			h.become(func(s *locks.HoldState) { *s = locks.HoldState{Lost: locks.WaitOver} })
+		}, "by sidecar, told false, latest true"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			h := newFakeHold(c.begin)
@@ -308,7 +310,7 @@ func TestHowAStreamEndsDecidesWhatBecomesOfIt(t *testing.T) {
 // A client that closes its sending side and reads on must hear that the sidecar releases what it
 // held or waited for.
 func TestHoldStream_ClientClosesSendingSide_EndsWithLost(t *testing.T) {
-	for what, begin := range map[string]raftnode.HoldState{"holder": holding, "waiter": waiting} {
+	for what, begin := range map[string]locks.HoldState{"holder": holding, "waiter": waiting} {
 		t.Run(what, func(t *testing.T) {
 			h := newFakeHold(begin)
 			s := open(t, serve(t, httpapi.Config{Node: holdNode(h)}), post("/v1/locks/a/hold"))
@@ -336,10 +338,10 @@ func TestRequestThatItsClientHasLeftStandsForItselfAlone(t *testing.T) {
 			h := newFakeHold(holding)
 			n := newFakeNode()
 			arrived, goOn := make(chan struct{}), make(chan struct{})
-			n.hold = func(context.Context, lease.Command, time.Duration) (httpapi.Holding, raftnode.Outcome, error) {
+			n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.Outcome, error) {
 				close(arrived)
 				<-goOn // the sidecar was paused, or cut off
-				return h, raftnode.Outcome{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
+				return h, locks.Outcome{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
 					Lease: chosen}}, nil
 			}
 			conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: n}))
@@ -389,8 +391,8 @@ func closeServer(t *testing.T, watch func(net.Listener) net.Listener) {
 // TestStreamIsAnsweredBeforeThereIsAnythingToSay: a client may not wait long for the header.
 func TestStreamIsAnsweredBeforeThereIsAnythingToSay(t *testing.T) {
 	n := newFakeNode()
-	n.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
-		return fakeSub{make(chan raftnode.Delivery)}, nil
+	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+		return fakeSub{make(chan events.Delivery)}, nil
 	}
 	begin := time.Now()
 	open(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events?after=913.1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -429,8 +431,8 @@ func TestRefusedHoldIsAnOrdinaryProblem(t *testing.T) {
 		c.Attempt == 0 {
 		t.Errorf("waits %v: %+v", n.waited, c)
 	}
-	n.hold = func(context.Context, lease.Command, time.Duration) (httpapi.Holding, raftnode.Outcome, error) {
-		return nil, raftnode.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "cut off"}
+	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.Outcome, error) {
+		return nil, locks.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "cut off"}
 	}
 	resp = ask(t, h, formRequest("POST", "/v1/locks/a/hold", "lease="+chosen))
 	var p struct{ Code, Lease string }
@@ -485,12 +487,12 @@ func TestStreams_Full_HolderResumes(t *testing.T) {
 	h := newFakeHold(holding)
 	h.ended = make(chan string, httpapi.MaxStreams+1)
 	node := holdNode(h)
-	node.query = func(_ context.Context, ask lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	node.query = func(_ context.Context, ask lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		held := lease.Place{Space: lease.Locks, Name: "a", Standing: lease.Holding}
 		if ask.Lease != chosen {
 			held.Standing = lease.Waiting
 		}
-		return lease.Answer{Lease: &lease.Result{Places: []lease.Place{held}}}, raftnode.ReadInfo{}, nil
+		return lease.Answer{Lease: &lease.Result{Places: []lease.Place{held}}}, locks.ReadInfo{}, nil
 	}
 	api := httpapi.New(httpapi.Config{Node: node}).Handler()
 	defer fillStreams(t, api)()
@@ -544,15 +546,15 @@ func TestStreams_OneCaller_LeavesRoomForOthers(t *testing.T) {
 // poll, must not keep others from locking.
 func TestWatches_AtLimit_LeavesRoomForHolds(t *testing.T) {
 	const connections = 64
-	n, begun := holdNode(newFakeHold(raftnode.HoldState{Lost: "forced"})), make(chan struct{}, connections)
-	n.subscribe = func(context.Context, *raftnode.EventID, raftnode.Filter) (httpapi.Subscription, error) {
+	n, begun := holdNode(newFakeHold(locks.HoldState{Lost: "forced"})), make(chan struct{}, connections)
+	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 		begun <- struct{}{}
-		return fakeSub{make(chan raftnode.Delivery)}, nil
+		return fakeSub{make(chan events.Delivery)}, nil
 	}
-	n.query = func(ctx context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	n.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		begun <- struct{}{}
 		<-ctx.Done()
-		return lease.Answer{Info: &lease.Info{Name: q.Name}}, raftnode.ReadInfo{}, nil
+		return lease.Answer{Info: &lease.Info{Name: q.Name}}, locks.ReadInfo{}, nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n, Connections: connections}).Handler()
 	ctx, stop := context.WithCancel(t.Context())

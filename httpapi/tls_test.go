@@ -19,7 +19,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 	"github.com/sidelock/sidelock/test/support/testca"
 )
@@ -111,11 +111,11 @@ func TestRequestThatItsClientHasLeftStandsForItselfAloneThroughTLS(t *testing.T)
 			t.Run(name+", "+how, func(t *testing.T) {
 				h, node := newFakeHold(holding), newFakeNode()
 				arrived, goOn := make(chan struct{}), make(chan struct{})
-				node.hold = func(ctx context.Context, _ lease.Command, _ time.Duration) (httpapi.Holding, raftnode.Outcome, error) {
+				node.hold = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
 					close(arrived)
 					<-goOn
 					<-ctx.Done() // the kernel may deliver the close a little later
-					return h, raftnode.Outcome{Result: lease.Result{Index: 913, TTL: 15 * time.Second}}, nil
+					return h, locks.Outcome{Result: lease.Result{Index: 913, TTL: 15 * time.Second}}, nil
 				}
 				server := serveSecure(t, httpapi.Config{Node: node})
 				conn, err := tls.Dial("tcp", server.addr, server.config(version))
@@ -199,7 +199,7 @@ func TestStreamThatTheSidecarEndsReleasesNothingThroughTLS(t *testing.T) {
 	h := newFakeHold(holding)
 	s := serveSecure(t, httpapi.Config{Node: holdNode(h)}).open(t, tls.VersionTLS13, post("/v1/locks/a/hold"))
 	s.line()
-	h.become(func(s *raftnode.HoldState) { s.Closing = true })
+	h.become(func(s *locks.HoldState) { s.Closing = true })
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
 		t.Errorf("ended %s", got)
 	}

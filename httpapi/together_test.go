@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
@@ -31,9 +31,9 @@ func TestTogether_Names_AreSortedAndAnswered(t *testing.T) {
 func TestTogether_HoldWithoutWait_WaitsOneMinute(t *testing.T) {
 	node := newFakeNode()
 	waits := make(chan time.Duration, 3)
-	node.hold = func(_ context.Context, _ lease.Command, wait time.Duration) (httpapi.Holding, raftnode.Outcome, error) {
+	node.hold = func(_ context.Context, _ lease.Command, wait time.Duration) (locks.Hold, locks.Outcome, error) {
 		waits <- wait
-		return nil, raftnode.Outcome{Result: lease.Result{Code: lease.LockHeld}}, nil
+		return nil, locks.Outcome{Result: lease.Result{Code: lease.LockHeld}}, nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: node}))
 	for wait, want := range map[string]time.Duration{"": time.Minute, `,"wait":"0s"`: 0, `,"wait":"5s"`: 5 * time.Second} {

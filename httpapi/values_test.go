@@ -10,15 +10,15 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // valued is a node on which the lock a has this value, and what holds and waits is in the queries.
 func valued(value *lease.StoredValue) *fakeNode {
 	node := newFakeNode()
-	node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 		info := lease.Info{Space: q.Space, Name: "a", Index: 912, Stored: value}
-		return lease.Answer{Index: 913, Info: &info, Infos: []lease.Info{info}}, raftnode.ReadInfo{Index: 913}, nil
+		return lease.Answer{Index: 913, Info: &info, Infos: []lease.Info{info}}, locks.ReadInfo{Index: 913}, nil
 	}
 	return node
 }
@@ -56,7 +56,7 @@ func TestValue_LockAloneChanges_WaitGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		value, node := lease.StoredValue{Version: 42, Wall: wall}, newFakeNode()
 		changes := 0
-		node.query = func(_ context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 			if changes++; q.Values != (value.Version == 43) {
 				t.Errorf("query %d asks for the content: %v", changes, q.Values)
 			}
@@ -67,7 +67,7 @@ func TestValue_LockAloneChanges_WaitGoesOn(t *testing.T) {
 				value.Version = 43
 			}
 			info := lease.Info{Name: "a", Index: uint64(changes), Stored: &value}
-			return lease.Answer{Index: 913, Info: &info}, raftnode.ReadInfo{Index: 913}, nil
+			return lease.Answer{Index: 913, Info: &info}, locks.ReadInfo{Index: 913}, nil
 		}
 		h, began := httpapi.New(httpapi.Config{Node: node}).Handler(), time.Now()
 		got := bodyOf(t, ask(t, h, formRequest("GET", "/v1/values/a?version=42&wait=30s", "")))
@@ -82,7 +82,7 @@ func TestValue_WaitIsOver_AnswersSameVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := valued(&lease.StoredValue{Version: 42, Wall: wall})
 		answer := node.query
-		node.query = func(ctx context.Context, q lease.Query, c raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+		node.query = func(ctx context.Context, q lease.Query, c locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 			if !q.Values {
 				time.Sleep(node.waited)
 			}
@@ -127,7 +127,7 @@ func TestValue_ManyAtOnce_LeaveRoomForLocks(t *testing.T) {
 func testManyValues(t *testing.T, path, parameter string, refusal int) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
-		node.do = func(_ context.Context, c lease.Command) (raftnode.Outcome, error) {
+		node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
 			if c.Op == lease.OpStore {
 				<-goOn
 			}

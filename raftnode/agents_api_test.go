@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // withAgents runs f in a group of 3 voters and 2 agents.
@@ -24,7 +25,7 @@ func withAgents(t *testing.T, f func(w *world, agent, other *host), options ...f
 	}, append(options, crew(0))...)
 }
 
-func (w *world) do(h *host, c lease.Command) Outcome {
+func (w *world) do(h *host, c lease.Command) locks.Outcome {
 	w.t.Helper()
 	out, err := h.up().Do(within(5*time.Second), c)
 	if err != nil {
@@ -35,7 +36,7 @@ func (w *world) do(h *host, c lease.Command) Outcome {
 
 func (w *world) ask(h *host, q lease.Query) lease.Answer {
 	w.t.Helper()
-	a, _, err := h.up().Query(within(5*time.Second), q, Linearizable)
+	a, _, err := h.up().Query(within(5*time.Second), q, locks.Linearizable)
 	if err != nil {
 		w.t.Fatalf("%s: %+v: %v", h.name, q, err)
 	}
@@ -229,7 +230,7 @@ func TestAgentsAnswerQuestions(t *testing.T) {
 		polled := make(chan lease.Answer, 1)
 		index := w.look("l").Index
 		go func() {
-			a, _, err := agent.up().QueryChange(within(time.Minute), q, Linearizable, index, 30*time.Second)
+			a, _, err := agent.up().QueryChange(within(time.Minute), q, locks.Linearizable, index, 30*time.Second)
 			if err != nil {
 				t.Error(err)
 			}
@@ -247,7 +248,7 @@ func TestAgentsAnswerQuestions(t *testing.T) {
 		if len(a.History) != 2 || a.History[1].Kind != lease.EventReleased || a.History[0].Via != other.name {
 			t.Errorf("%+v", a.History)
 		}
-		if _, _, err := agent.up().QueryChange(within(time.Second), q, Local, 0, time.Second); codeOf(err) != NotReady {
+		if _, _, err := agent.up().QueryChange(within(time.Second), q, locks.Local, 0, time.Second); codeOf(err) != NotReady {
 			t.Errorf("a local read: %v", err)
 		}
 		if err := agent.up().Confirm(within(time.Second)); err != nil {

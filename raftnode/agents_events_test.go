@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/events"
 )
 
 // eventLine is a line of an event stream, as far as a test needs it.
@@ -98,14 +99,14 @@ func (r *streamReader) granted(owner string) bool {
 
 // eventsAfter returns the events of the log after a position, as "ID kind name".
 func (w *world) eventsAfter(after string) (all []string) {
-	from, _ := ParseEventID(after)
+	from, _ := events.ParseID(after)
 	ordinal, index := uint32(0), uint64(0)
 	for _, e := range w.ledger.replay(nil).events {
 		if e.index != index {
 			ordinal, index = 0, e.index
 		}
 		ordinal++
-		if id := (EventID{Index: e.index, Ordinal: ordinal}); !id.Before(from) {
+		if id := (events.ID{Index: e.index, Ordinal: ordinal}); !id.Before(from) {
 			all = append(all, fmt.Sprintf("%v %v %s", id, e.Kind, e.Name))
 		}
 	}

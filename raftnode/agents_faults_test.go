@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // TestServiceIsBackSoonThroughAgents: like through members, whatever way the Raft leader goes
@@ -68,7 +69,7 @@ func TestSearchForALeaderIsNotHeldUp(t *testing.T) {
 // leads.
 func TestWhatIsHeldThroughAgentsOutlivesTheirMembers(t *testing.T) {
 	withAgents(t, func(w *world, agent, other *host) {
-		var holds []*Hold
+		var holds []locks.Hold
 		for i, h := range []*host{agent, other} {
 			for k := range 10 {
 				who := fmt.Sprintf("h%d-%d", i, k)
@@ -77,7 +78,7 @@ func TestWhatIsHeldThroughAgentsOutlivesTheirMembers(t *testing.T) {
 			who := fmt.Sprintf("chief%d", i)
 			holds = append(holds, w.mustBegin(h, candidateCommand(who, who, 4*time.Second, 1), -1))
 		}
-		tokens := map[*Hold]lease.Token{}
+		tokens := map[locks.Hold]lease.Token{}
 		for _, h := range holds {
 			tokens[h] = w.comesTo(h, lease.Holding, time.Second, "a free name").Token
 		}

@@ -13,7 +13,7 @@ func TestLeadership_CallersReturn_ShareEntries(t *testing.T) {
 	inFakeTime(t, 3, func(w *world) {
 		const callers, calls = 32, 50
 		l := w.leader()
-		before := l.up().Status().StateIndex
+		before := l.up().Index()
 		var all sync.WaitGroup
 		for i := range callers {
 			all.Go(func() {
@@ -24,7 +24,7 @@ func TestLeadership_CallersReturn_ShareEntries(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if entries := l.up().Status().StateIndex - before; entries > callers*calls/2 {
+		if entries := l.up().Index() - before; entries > callers*calls/2 {
 			t.Errorf("%d calls took %d log entries", callers*calls, entries)
 		}
 	})

@@ -20,7 +20,7 @@ func TestRenewals_ManyAtOnce_ShareLogEntries(t *testing.T) {
 	inFakeTime(t, 3, func(w *world) {
 		l := w.leader()
 		w.mustHold(l, lockCommand("l", "holder", w.timing.MinTTL*60, 1))
-		before := l.up().Status().StateIndex
+		before := l.up().Index()
 		var all sync.WaitGroup
 		for i := range renewals {
 			through := w.hosts[i%len(w.hosts)].up()
@@ -32,7 +32,7 @@ func TestRenewals_ManyAtOnce_ShareLogEntries(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if n := l.up().Status().StateIndex - before; n > most {
+		if n := l.up().Index() - before; n > most {
 			t.Errorf("%d renewals took %d log entries, at most %d are expected", renewals, n, most)
 		}
 	}, func(w *world) { w.deps = func(d *Deps) { d.Recorder = slowDisk{} } })

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 func TestLongPollAnswersAtTheChangeAndNotAtARenewal(t *testing.T) {
@@ -16,7 +17,7 @@ func TestLongPollAnswersAtTheChangeAndNotAtARenewal(t *testing.T) {
 			back time.Time
 			err  error
 		}
-		for name, how := range map[string]Consistency{"l": Linearizable, "m": Local} {
+		for name, how := range map[string]locks.Consistency{"l": locks.Linearizable, "m": locks.Local} {
 			w.mustHold(w.hosts[0], lockCommand(name, "holder"+name, time.Hour, 1))
 			index := w.look(name).Index
 			var polls []chan polled
@@ -50,17 +51,17 @@ func TestLongPollAnswersAtTheChangeAndNotAtARenewal(t *testing.T) {
 		index := w.look("l").Index
 		// An old index is answered at once, a current one after the wait, with the body either way.
 		begin := time.Now()
-		if a, _, err := w.hosts[0].up().QueryChange(within(time.Minute), q, Linearizable, index-1,
+		if a, _, err := w.hosts[0].up().QueryChange(within(time.Minute), q, locks.Linearizable, index-1,
 			30*time.Second); err != nil || a.Info == nil || time.Since(begin) > time.Second {
 			t.Errorf("an old index: %v %v", time.Since(begin), err)
 		}
 		begin = time.Now()
-		if a, _, err := w.hosts[0].up().QueryChange(within(time.Minute), q, Linearizable, index+1000,
+		if a, _, err := w.hosts[0].up().QueryChange(within(time.Minute), q, locks.Linearizable, index+1000,
 			30*time.Second); err != nil || a.Info == nil || time.Since(begin) > time.Second {
 			t.Errorf("an index of another group: %v %v", time.Since(begin), err)
 		}
 		begin = time.Now()
-		a, _, err := w.hosts[0].up().QueryChange(within(time.Minute), q, Linearizable, index, 30*time.Second)
+		a, _, err := w.hosts[0].up().QueryChange(within(time.Minute), q, locks.Linearizable, index, 30*time.Second)
 		if took := time.Since(begin); err != nil || a.Info == nil || a.Info.Index != index || took < 30*time.Second ||
 			took > 31*time.Second {
 			t.Errorf("no change: after %v, %+v %v", took, a.Info, err)
@@ -79,7 +80,7 @@ func TestQueryChange_ListOfValues_WaitsForAnyOfThem(t *testing.T) {
 			{Op: lease.OpStore, Name: "a"},
 		} {
 			n, began := w.hosts[i].up(), time.Now()
-			if _, _, err := n.QueryChange(within(time.Minute), q, Linearizable, max(1, last), 5*time.Second); err != nil ||
+			if _, _, err := n.QueryChange(within(time.Minute), q, locks.Linearizable, max(1, last), 5*time.Second); err != nil ||
 				time.Since(began) < 5*time.Second {
 				t.Errorf("before change %d: answered after %v, %v", i, time.Since(began), err)
 			}
@@ -91,7 +92,7 @@ func TestQueryChange_ListOfValues_WaitsForAnyOfThem(t *testing.T) {
 				}
 				changed <- time.Now()
 			}()
-			a, _, err := n.QueryChange(within(time.Minute), q, Linearizable, max(1, last), 30*time.Second)
+			a, _, err := n.QueryChange(within(time.Minute), q, locks.Linearizable, max(1, last), 30*time.Second)
 			if late := time.Since(<-changed); err != nil || late > 200*time.Millisecond {
 				t.Errorf("change %d: answered %v later, %v", i, late, err)
 			}

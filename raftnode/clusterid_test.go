@@ -10,6 +10,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // agentOfALostGroup tests what becomes of an agent with a hold, beside another agent. loseGroup is what
@@ -32,7 +33,7 @@ func agentOfALostGroup(t *testing.T, told bool, loseGroup func(w *world, members
 		if err != nil || hold == nil {
 			t.Fatalf("%+v, %v", out, err)
 		}
-		defer hold.End(Ending{Release: true})
+		defer hold.End(locks.Ending{Release: true})
 		old := agent.up().self.Cluster()
 		// Many commands, and one that goes on: the other group may have given the number of their session
 		// to another sidecar.
@@ -44,7 +45,7 @@ func agentOfALostGroup(t *testing.T, told bool, loseGroup func(w *world, members
 		w.queued("a", 1)
 		defer func() { hangUp(); <-waiting }()
 		loseGroup(w, members)
-		took := w.eventually(40*time.Second, "the hold is lost", func() bool { return hold.State().Lost == ClusterReplaced })
+		took := w.eventually(40*time.Second, "the hold is lost", func() bool { return hold.State().Lost == locks.ClusterReplaced })
 		if told && took > 5*time.Second {
 			t.Errorf("lost after %v", took)
 		}

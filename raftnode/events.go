@@ -9,10 +9,11 @@ import (
 
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/events"
+	"github.com/sidelock/sidelock/raftnode/events"
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // ErrNoReplica means that this sidecar is an agent, which has no replica of the state.
@@ -22,7 +23,7 @@ var ErrNoReplica = errors.New("this sidecar has no replica that follows the Raft
 // after is nil. The first delivery is the whole state if after is nil or an event since then is no
 // longer stored. ctx limits only this call. The error is an *Error, or ErrNoReplica. Then this sidecar
 // can follow a member instead, see EventMembers.
-func (n *Node) Subscribe(ctx context.Context, after *EventID, f Filter) (*Subscription, error) {
+func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
 	if err := n.admit(); err != nil {
 		return nil, err
 	}
@@ -45,12 +46,12 @@ func (n *Node) Subscribe(ctx context.Context, after *EventID, f Filter) (*Subscr
 // awaitPosition waits until this node's replica has reached a position. It returns at once if the
 // group has not reached it either: then the position is of another group. It returns an error if
 // ctx ends first. The state of this replica would repeat events that the subscriber has seen.
-func (n *Node) awaitPosition(ctx context.Context, id EventID) error {
+func (n *Node) awaitPosition(ctx context.Context, id events.ID) error {
 	if !n.feed.Head().Before(id) {
 		return nil
 	}
-	a, _, err := n.Query(ctx, lease.Query{Kind: lease.QueryBarrier}, Linearizable)
-	if err != nil || (EventID{Index: a.Index + 1}).Before(id) {
+	a, _, err := n.Query(ctx, lease.Query{Kind: lease.QueryBarrier}, locks.Linearizable)
+	if err != nil || (events.ID{Index: a.Index + 1}).Before(id) {
 		return err
 	}
 	if membership.Poll(ctx, func() bool { return !n.feed.Head().Before(id) }) != nil {

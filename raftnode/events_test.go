@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/events"
 )
 
 // watcherOf follows events through any sidecar, and comes back to any when one fails.
 type watcherOf struct {
 	w     *world
 	rng   *rand.Rand
-	at    *EventID
+	at    *events.ID
 	spans []span
 	seen  map[string]int // how often it came back, found the state, …
 }
@@ -24,9 +25,9 @@ type watcherOf struct {
 // span is what a watcher saw between two states.
 type span struct {
 	state  *lease.Snapshot
-	from   EventID // the position of the state
-	events []Event
-	to     EventID
+	from   events.ID // the position of the state
+	events []events.Event
+	to     events.ID
 }
 
 func (f *watcherOf) run(until time.Time) {
@@ -37,9 +38,9 @@ func (f *watcherOf) run(until time.Time) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(500+f.rng.IntN(4000))*time.Millisecond)
-		sub, err := n.Subscribe(ctx, f.at, Filter{})
+		sub, err := n.Subscribe(ctx, f.at, events.Filter{})
 		for err == nil {
-			var d Delivery
+			var d events.Delivery
 			if d, err = sub.Next(ctx); err == nil {
 				f.take(d)
 			} else if errors.Is(err, context.DeadlineExceeded) && len(f.spans) > 0 {
@@ -58,7 +59,7 @@ func (f *watcherOf) run(until time.Time) {
 	}
 }
 
-func (f *watcherOf) take(d Delivery) {
+func (f *watcherOf) take(d events.Delivery) {
 	id := d.ID
 	f.at = &id
 	if d.State != nil {
@@ -150,7 +151,7 @@ func checkSpan(t *testing.T, s *span, told *tale) {
 			ordinal, index = 0, e.index
 		}
 		ordinal++
-		id := EventID{Index: e.index, Ordinal: ordinal}
+		id := events.ID{Index: e.index, Ordinal: ordinal}
 		if !id.Before(s.from) && (id.Before(s.to) || id == s.to) {
 			want = append(want, fmt.Sprintf("%v %v %s %d %s", id, e.Kind, e.Name, e.Token, e.Lease))
 		}
@@ -173,7 +174,7 @@ func TestSubscriberWithAForeignPositionBeginsAnew(t *testing.T) {
 	inFakeTime(t, 3, func(w *world) {
 		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
 		for _, h := range w.hosts {
-			sub, err := h.up().Subscribe(within(5*time.Second), &EventID{Index: 1 << 40, Ordinal: 1}, Filter{})
+			sub, err := h.up().Subscribe(within(5*time.Second), &events.ID{Index: 1 << 40, Ordinal: 1}, events.Filter{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -192,12 +193,12 @@ func TestSubscribe_SidecarCutOffBeforePosition_IsRefused(t *testing.T) {
 		w.isolate(h)
 		w.sleep(time.Second)
 		w.mustHold(w.leader(), lockCommand("l", "holder", time.Hour, 1))
-		sub, err := w.leader().up().Subscribe(within(time.Second), nil, Filter{})
+		sub, err := w.leader().up().Subscribe(within(time.Second), nil, events.Filter{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		at := sub.Position()
-		if sub, err := h.up().Subscribe(within(time.Second), &at, Filter{}); err == nil {
+		if sub, err := h.up().Subscribe(within(time.Second), &at, events.Filter{}); err == nil {
 			d, err := sub.Next(within(time.Second))
 			t.Errorf("resumed after %v at %v: %v", at, d.ID, err)
 		}
@@ -210,7 +211,7 @@ func TestSubscription_SidecarCutOff_TellsAge(t *testing.T) {
 		w.sleep(time.Second)
 		w.isolate(h)
 		w.sleep(2 * time.Minute)
-		sub, err := h.up().Subscribe(within(time.Second), nil, Filter{})
+		sub, err := h.up().Subscribe(within(time.Second), nil, events.Filter{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -227,7 +228,7 @@ func TestSubscription_SidecarCutOff_TellsAge(t *testing.T) {
 
 func TestSubscriberGetsOnlyWhatItAskedFor(t *testing.T) {
 	inFakeTime(t, 3, func(w *world) {
-		sub, err := w.follower().up().Subscribe(within(time.Second), nil, Filter{Space: lease.Elections, Prefix: "app."})
+		sub, err := w.follower().up().Subscribe(within(time.Second), nil, events.Filter{Space: lease.Elections, Prefix: "app."})
 		if err != nil {
 			t.Fatal(err)
 		}

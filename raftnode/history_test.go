@@ -19,6 +19,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/history"
 )
 
@@ -34,7 +35,7 @@ type call struct {
 	waits      bool
 	hungUp     bool
 	sent, back time.Time
-	out        Outcome
+	out        locks.Outcome
 	err        error
 }
 
@@ -53,7 +54,7 @@ type read struct {
 	query      lease.Query
 	sent, back time.Time
 	answer     lease.Answer
-	info       ReadInfo
+	info       locks.ReadInfo
 	err        error
 }
 
@@ -165,9 +166,9 @@ func (c *client) ask(name string, local bool) {
 	}
 	r := &read{host: h.name, local: local, query: lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: name},
 		sent: time.Now()}
-	how := Linearizable
+	how := locks.Linearizable
 	if local {
-		how = Local
+		how = locks.Local
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
@@ -284,16 +285,16 @@ func (c *client) connect() {
 				mine.End = minTime(mine.End, time.Now())
 				c.h.mu.Unlock()
 			}
-			h.End(Ending{Release: true, Told: mine != nil, Latest: true})
+			h.End(locks.Ending{Release: true, Told: mine != nil, Latest: true})
 			c.givesUp(cmd.Lease, on)
 			return
 		}
-		h.End(Ending{Told: mine != nil, Latest: true})
+		h.End(locks.Ending{Told: mine != nil, Latest: true})
 	}
 }
 
 // follow notes for how long a hold is told that it may be relied upon.
-func (c *client) follow(h *Hold, mine **history.Interval, cmd lease.Command, length time.Duration) (lost bool) {
+func (c *client) follow(h locks.Hold, mine **history.Interval, cmd lease.Command, length time.Duration) (lost bool) {
 	for until := time.Now().Add(length); time.Now().Before(until); {
 		now := h.State()
 		safe := time.Now().Add(now.ValidFor)

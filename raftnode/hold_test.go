@@ -7,15 +7,16 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // How a client's hang-up ends a hold.
 var (
-	hungUpHolding = Ending{Release: true, Told: true, Latest: true}
-	hungUpWaiting = Ending{Release: true, Latest: true}
+	hungUpHolding = locks.Ending{Release: true, Told: true, Latest: true}
+	hungUpWaiting = locks.Ending{Release: true, Latest: true}
 )
 
-func (w *world) mustBegin(h *host, c lease.Command, wait time.Duration) *Hold {
+func (w *world) mustBegin(h *host, c lease.Command, wait time.Duration) locks.Hold {
 	w.t.Helper()
 	hold, out, err := h.up().Hold(within(5*time.Second), c, wait)
 	if err != nil || hold == nil {
@@ -25,9 +26,9 @@ func (w *world) mustBegin(h *host, c lease.Command, wait time.Duration) *Hold {
 }
 
 // comesTo waits until a hold stands like that, and returns how.
-func (w *world) comesTo(h *Hold, standing lease.Standing, limit time.Duration, what string) HoldState {
+func (w *world) comesTo(h locks.Hold, standing lease.Standing, limit time.Duration, what string) locks.HoldState {
 	w.t.Helper()
-	var now HoldState
+	var now locks.HoldState
 	w.eventually(limit, what, func() bool {
 		now = h.State()
 		return now.Standing == standing
@@ -69,7 +70,7 @@ func TestHoldLastsAsLongAsItsClientAndNoLonger(t *testing.T) {
 
 func TestHoldsStandInLineAndAreToldTheirPosition(t *testing.T) {
 	inFakeTime(t, 3, func(w *world) {
-		var holds []*Hold
+		var holds []locks.Hold
 		for i := range 5 {
 			holds = append(holds, w.mustBegin(w.hosts[i%3], lockCommand("l", fmt.Sprintf("h%d", i), 3*time.Second, uint64(i+1)),
 				-1))
@@ -95,7 +96,7 @@ func TestHoldThatWillNotWaitIsRefusedAndLeavesNothing(t *testing.T) {
 			t.Fatalf("%+v %v", out, err)
 		}
 		waited := w.mustBegin(w.hosts[2], lockCommand("l", "patient", time.Minute, 3), 3*time.Second)
-		if now := w.comesTo(waited, lease.Absent, 4*time.Second, "the end of its wait"); now.Lost != WaitOver {
+		if now := w.comesTo(waited, lease.Absent, 4*time.Second, "the end of its wait"); now.Lost != locks.WaitOver {
 			t.Errorf("%+v", now)
 		}
 		waited.End(hungUpWaiting)
@@ -125,7 +126,7 @@ func TestHolderThatIsCutOffIsToldInTime(t *testing.T) {
 				next := other.background(context.Background(), lockCommand("l", "next", time.Minute, 3), time.Hour)
 				successor := w.mustBegin(other, candidateCommand("e", "successor", time.Minute, 4), -1)
 				w.sleep(7 * time.Second)
-				if c, o := cut.up().Holds(), other.up().Holds(); c != (HoldCounts{Holding: 2}) || o != (HoldCounts{Waiting: 1}) {
+				if c, o := cut.up().Holds(), other.up().Holds(); c != (locks.HoldCounts{Holding: 2}) || o != (locks.HoldCounts{Waiting: 1}) {
 					t.Errorf("%+v at one sidecar, %+v at the other", c, o)
 				}
 				w.isolate(cut)
@@ -204,8 +205,8 @@ func TestWhatTheSidecarEndsIsNotReleased(t *testing.T) {
 			last := w.hosts[(i+2)%3].background(context.Background(), lockCommand(name, "last"+name, time.Minute, 3), time.Hour)
 			w.queued(name, 2)
 			token := hold.State().Token
-			hold.End(Ending{Told: true, Latest: true})
-			waiting.End(Ending{Told: false, Latest: true})
+			hold.End(locks.Ending{Told: true, Latest: true})
+			waiting.End(locks.Ending{Told: false, Latest: true})
 			w.sleep(8 * time.Second)
 			if info := w.look(name); info.HolderCount != 1 || info.Holders[0].Token != token || info.QueueLength != 2 {
 				t.Fatalf("%s: the sidecar's end released something: %+v", h.name, info)
@@ -238,7 +239,7 @@ func TestHold_DrainingSidecar_IsResumed(t *testing.T) {
 			hold := w.mustBegin(h, c, -1)
 			token := hold.State().Token
 			h.up().Drain()
-			hold.End(Ending{Told: true, Latest: true})
+			hold.End(locks.Ending{Told: true, Latest: true})
 			c.Attempt = 2
 			resumed := w.mustBegin(h, c, -1)
 			w.sleep(time.Minute)
@@ -357,7 +358,7 @@ func TestLossByTheClockGivesNothingUp(t *testing.T) {
 		w.sleep(5 * time.Second)
 		w.mustRenew(other, "l", "holder")
 		w.comesTo(hold, lease.Absent, 10*time.Second, "its deadline")
-		hold.End(Ending{Release: true, Told: true, Latest: true})
+		hold.End(locks.Ending{Release: true, Told: true, Latest: true})
 		w.net.HealAll()
 		w.ready()
 		w.mustRenew(other, "l", "holder")
@@ -390,8 +391,8 @@ func TestResumedHoldThatHungUpUnheardLeavesWhatWasHeardBefore(t *testing.T) {
 	inFakeTime(t, 3, func(w *world) {
 		first, second := w.hosts[0], w.hosts[1]
 		c := lockCommand("l", "holder", time.Minute, 1)
-		w.mustBegin(first, c, -1).End(Ending{Told: true, Latest: true}) // drained
-		for n, e := range []Ending{{Release: true}, {Release: true, Latest: true}} {
+		w.mustBegin(first, c, -1).End(locks.Ending{Told: true, Latest: true}) // drained
+		for n, e := range []locks.Ending{{Release: true}, {Release: true, Latest: true}} {
 			c.Attempt = uint64(2 + n)
 			w.mustBegin(second, c, -1).End(e)
 			w.sleep(time.Second)
@@ -408,7 +409,7 @@ func TestKeeperRenewsManyHoldsInFewCommands(t *testing.T) {
 	const holds = 300
 	inFakeTime(t, 3, func(w *world) {
 		h := w.follower()
-		var all []*Hold
+		var all []locks.Hold
 		for i := range holds {
 			all = append(all, w.mustBegin(h, lockCommand(fmt.Sprintf("l%d", i), fmt.Sprintf("h%d", i), 15*time.Second, 1), -1))
 		}

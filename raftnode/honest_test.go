@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // P10: a command that has left for the log may happen, and the caller is told so, whoever proposes
@@ -82,7 +83,7 @@ func TestCampaign_AnswerAfterDeadline_IsAskedAgain(t *testing.T) {
 		leader := w.leader()
 		w.mustHold(agent, lockCommand("l", "first", time.Minute, 1)) // it has a session
 		w.net.Delay(leader.name, agent.name, 1300*time.Millisecond)
-		late := make(chan Outcome)
+		late := make(chan locks.Outcome)
 		go func() { late <- w.do(agent, campaign("late", time.Second)) }()
 		w.sleep(100 * time.Millisecond)
 		w.do(leader, campaign("next", time.Minute))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // TestKeepsTellsWhatDependsOnThisSidecar: holds, who waits in line, and standbys that ask; not what
@@ -64,7 +65,7 @@ func TestKeepsTellsWhatDependsOnThisSidecar(t *testing.T) {
 		w.sleep(time.Second)
 		l := h.up().Losses()
 		for _, name := range []string{"a", "b"} {
-			at := slices.IndexFunc(l, func(l Loss) bool { return l.Name == name })
+			at := slices.IndexFunc(l, func(l locks.Loss) bool { return l.Name == name })
 			if at < 0 || l[at].Reason != "expired" || l[at].Doubt == lease.OK || l[at].Token == 0 || l[at].Ago < time.Second ||
 				l[at].Ago > 11*time.Second {
 				t.Errorf("what was lost at %s: %+v", name, l)
@@ -73,7 +74,7 @@ func TestKeepsTellsWhatDependsOnThisSidecar(t *testing.T) {
 		w.net.HealAll()
 		hangUp()
 		<-waits
-		for _, one := range []*Hold{inLine, held, chief} {
+		for _, one := range []locks.Hold{inLine, held, chief} {
 			one.End(hungUpHolding)
 		}
 		w.eventually(5*time.Second, "nothing is kept", func() bool { return len(h.up().Keeps()) == 0 })

@@ -13,6 +13,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // crew makes a group of 3 founders that all vote, with so many spares wanted; the other hosts are
@@ -98,7 +99,7 @@ func TestEverySidecarHasARoleAndAllCanDoTheSame(t *testing.T) {
 		if err != nil || out.Standing != lease.Holding {
 			t.Fatalf("%+v, %v", out, err)
 		}
-		got := make(chan Outcome, 1)
+		got := make(chan locks.Outcome, 1)
 		go func() {
 			out, err := spare.up().Acquire(within(time.Minute), lockCommand("a", "spare", 10*time.Second, 1), 30*time.Second)
 			if err != nil {
@@ -114,7 +115,7 @@ func TestEverySidecarHasARoleAndAllCanDoTheSame(t *testing.T) {
 		if second := <-got; second.Token <= out.Token || second.Standing != lease.Holding {
 			t.Errorf("%+v after %d", second, out.Token)
 		}
-		if _, _, err := agent.up().Query(within(time.Second), lease.Query{Kind: lease.QueryBarrier}, Local); err == nil ||
+		if _, _, err := agent.up().Query(within(time.Second), lease.Query{Kind: lease.QueryBarrier}, locks.Local); err == nil ||
 			!strings.Contains(err.Error(), "agent") {
 			t.Errorf("a local read of an agent: %v", err)
 		}
@@ -137,7 +138,7 @@ func TestADeadVoterIsReplacedByASpareAndTheSpareByAnAgent(t *testing.T) {
 				if err != nil || hold == nil {
 					t.Fatalf("%+v, %v", out, err)
 				}
-				defer hold.End(Ending{Release: true})
+				defer hold.End(locks.Ending{Release: true})
 				h.crash()
 				if took := w.settled(20*time.Second, 3, 1, 0); took > 10*time.Second {
 					t.Errorf("replaced after %v", took)
@@ -344,7 +345,7 @@ func TestAGroupOfOneGrowsToThree(t *testing.T) {
 		w.newLeader(nil)
 		w.eventually(5*time.Second, "the lock is known", func() bool {
 			a, _, err := w.hosts[1].up().Query(within(time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Locks,
-				Name: "a"}, Linearizable)
+				Name: "a"}, locks.Linearizable)
 			return err == nil && a.Info != nil && len(a.Info.Holders) == 1
 		})
 		h := w.hosts[0]

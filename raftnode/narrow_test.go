@@ -10,6 +10,7 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // smallPackets lets only pings and small requests pass between two hosts. Dials succeed.
@@ -19,7 +20,7 @@ func (w *world) smallPackets(a, b *host) {
 }
 
 // holdMany takes so many locks that one command which renews them all is large.
-func (w *world) holdMany(h *host) (all []*Hold) {
+func (w *world) holdMany(h *host) (all []locks.Hold) {
 	for i := range 300 {
 		name := fmt.Sprint("lock-", i)
 		all = append(all, w.mustBegin(h, lockCommand(name, name, 15*time.Second, 1), -1))
@@ -28,7 +29,7 @@ func (w *world) holdMany(h *host) (all []*Hold) {
 }
 
 // keeps checks that all holds last for a time.
-func (w *world) keeps(all []*Hold, lasts time.Duration) {
+func (w *world) keeps(all []locks.Hold, lasts time.Duration) {
 	w.t.Helper()
 	for end := time.Now().Add(lasts); time.Now().Before(end); w.sleep(100 * time.Millisecond) {
 		for _, h := range all {

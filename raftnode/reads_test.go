@@ -9,6 +9,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // slow is a timing with a leader lease so long that a deposed leader believes in itself for a
@@ -72,7 +73,7 @@ func deposedLeaderIsSilent(w *world, cut func(*world, *host), name string) {
 			sent := time.Now()
 			asked++
 			c, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
-			a, _, err := n.Query(c, q, Linearizable)
+			a, _, err := n.Query(c, q, locks.Linearizable)
 			cancel()
 			if err == nil {
 				got = append(got, answered{sent, a.Index, a.Info.HolderCount})
@@ -126,8 +127,8 @@ func TestLocalReadsAreLabelledAndNeverGoBackwards(t *testing.T) {
 		q := lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "l"}
 		f := w.follower()
 		last := map[string]uint64{}
-		look := func(h *host) (ReadInfo, error) {
-			_, info, err := h.up().Query(within(time.Second), q, Local)
+		look := func(h *host) (locks.ReadInfo, error) {
+			_, info, err := h.up().Query(within(time.Second), q, locks.Local)
 			if err == nil {
 				if info.Index < last[h.name] {
 					t.Errorf("%s went back from %d to %d", h.name, last[h.name], info.Index)
@@ -182,7 +183,7 @@ func TestLeaderWithoutMajoritySaysNoQuorum(t *testing.T) {
 		l := w.leader()
 		w.isolate(l)
 		_, _, err := l.up().Query(within(1500*time.Millisecond), lease.Query{Kind: lease.QueryNames, Space: lease.Locks,
-			Limit: 1}, Linearizable)
+			Limit: 1}, locks.Linearizable)
 		if c := codeOf(err); c != NoQuorum && c != NoLeader {
 			t.Errorf("answered %v", err)
 		}
@@ -202,7 +203,7 @@ func TestQuery_MachineWasSuspended_LocalReadTellsAge(t *testing.T) {
 			h.clock.suspend(time.Hour)
 			q := lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "job"}
 			for range 3 {
-				_, info, err := h.up().Query(within(time.Second), q, Local)
+				_, info, err := h.up().Query(within(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
 					t.Errorf("%s: an hour after its last contact, the answer is %v old (%v)", name, info.Staleness, err)
 				}
@@ -231,7 +232,7 @@ func TestQuery_LeaderAndOneFollowerWereSuspended_LocalReadTellsAge(t *testing.T)
 		for range 3 {
 			for _, h := range suspended {
 				q := lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "job"}
-				_, info, err := h.up().Query(within(time.Second), q, Local)
+				_, info, err := h.up().Query(within(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
 					t.Errorf("%s: an hour after its last contact with a majority, the answer is %v old (%v)", h.name,
 						info.Staleness, err)
@@ -257,7 +258,7 @@ func TestQuery_SuspendedBeforeAnswersArrive_LocalReadTellsAge(t *testing.T) {
 			h.clock.suspend(time.Hour)
 			for range 10 {
 				q := lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "job"}
-				_, info, err := h.up().Query(within(time.Second), q, Local)
+				_, info, err := h.up().Query(within(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
 					t.Errorf("%s: an hour after its last question, the answer is %v old (%v)", name, info.Staleness, err)
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/recovery"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 var errNo = errors.New("the operator says no")
@@ -158,7 +159,7 @@ func TestRecoveryGoesOnFromASnapshot(t *testing.T) {
 func (w *world) holders(h *host, name string) int {
 	w.t.Helper()
 	a, _, err := h.up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: name},
-		Linearizable)
+		locks.Linearizable)
 	if err != nil || a.Info == nil {
 		w.t.Fatalf("look at %s: %v %v", name, a.Code, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // works waits until a command goes through at every sidecar that runs, and returns how long that
@@ -274,7 +275,7 @@ func TestNodeWithAnEmptyDiskIsAStranger(t *testing.T) {
 		l.start()
 		w.eventually(5*time.Second, "the two that know go on", func() bool { return w.leader() != nil })
 		a, _, err := other.up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Locks,
-			Name: "l"}, Linearizable)
+			Name: "l"}, locks.Linearizable)
 		if err != nil || a.Info.HolderCount != 1 {
 			t.Errorf("an acknowledged grant: %+v %v", a.Info, err)
 		}

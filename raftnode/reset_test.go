@@ -9,6 +9,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // pausedContext is a context that runs pause at the first use of Done. A function that selects on
@@ -46,7 +47,7 @@ func TestQuery_RaftRestartsAfterConfirmation_AnswersHeldLock(t *testing.T) {
 			w.restartRaft(leader.up())
 		}}
 		a, _, err := leader.up().Query(ctx, lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "held"},
-			Linearizable)
+			locks.Linearizable)
 		if err != nil || a.Info == nil || a.Info.HolderCount != 1 {
 			t.Errorf("a held lock is answered as %+v at index %d, %v", a.Info, a.Index, err)
 		}

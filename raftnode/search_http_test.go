@@ -1,15 +1,12 @@
 package raftnode_test
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net"
 	"sync/atomic"
-	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
@@ -18,40 +15,9 @@ func init() {
 	raftnode.Outside.Programs = runPrograms
 }
 
-// apiNode makes the types of a node's methods those of the API, as package server does.
-type apiNode struct{ *raftnode.Node }
-
-func (n apiNode) Hold(ctx context.Context, c lease.Command, wait time.Duration) (httpapi.Holding, raftnode.Outcome,
-	error) {
-	h, out, err := n.Node.Hold(ctx, c, wait)
-	if h == nil {
-		return nil, out, err
-	}
-	return h, out, err
-}
-
-func (n apiNode) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-	done func(httpapi.Holding, raftnode.Outcome, error)) {
-	n.Node.StartHold(ctx, c, wait, changed, func(h *raftnode.Hold, out raftnode.Outcome, err error) { done(h, out, err) })
-}
-
-func (n apiNode) Resume(ctx context.Context, list []lease.Command, changed func(int),
-	done func(int, httpapi.Holding, raftnode.Outcome, error)) {
-	n.Node.Resume(ctx, list, changed, func(i int, h *raftnode.Hold, out raftnode.Outcome, err error) { done(i, h, out, err) })
-}
-
-func (n apiNode) Subscribe(ctx context.Context, after *raftnode.EventID, f raftnode.Filter) (httpapi.Subscription,
-	error) {
-	s, err := n.Node.Subscribe(ctx, after, f)
-	if err != nil {
-		return nil, err
-	}
-	return s, nil
-}
-
 // serve serves the API of a node until stop is called.
 func serve(n *raftnode.Node, clock raftnode.Clock, l net.Listener) (stop func()) {
-	api := httpapi.New(httpapi.Config{Node: apiNode{n}, Clock: clock})
+	api := httpapi.New(httpapi.Config{Node: n, Clock: clock})
 	process := &process{Listener: l}
 	server := httpapi.NewServer(api.Handler(), nil, nil)
 	events := httpapi.NewServer(api.PeerHandler(), nil, nil)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // The group remembers more of the follower than the follower itself, as after its machine was
@@ -27,7 +28,7 @@ func TestHold_MachineReverted_IsLostBeforeNodeStops(t *testing.T) {
 		w.net.Drop(reverted.name, w.leader().name) // the next connection begins with a hello
 		select {
 		case err := <-reverted.fatals:
-			if now := hold.State(); now.Standing != lease.Absent || now.Lost != StaleSidecar {
+			if now := hold.State(); now.Standing != lease.Absent || now.Lost != locks.StaleSidecar {
 				t.Errorf("the node stops (%v), and its client has %+v", err, now)
 			}
 		case <-time.After(20 * time.Second):

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // leadWithDisk makes a host the Raft leader. A sync of its log in the background takes as long as
@@ -30,7 +31,7 @@ func TestCommit_LeaderSyncsLast_HasNoEffectBefore(t *testing.T) {
 		w.leadWithDisk(slow, &takes)
 		takes = 3 * time.Second
 		index, status := slow.up().replica.Applied(), slow.up().Status()
-		answer := make(chan Outcome, 1)
+		answer := make(chan locks.Outcome, 1)
 		go func() {
 			out, err := slow.up().Acquire(within(10*time.Second), lockCommand("a", "holder", time.Minute, 1), 0)
 			if err != nil {

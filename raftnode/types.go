@@ -1,37 +1,17 @@
 package raftnode
 
 import (
-	"context"
-
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/events"
 	"github.com/sidelock/sidelock/raftnode/internal/health"
-	"github.com/sidelock/sidelock/raftnode/internal/locks"
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 	"github.com/sidelock/sidelock/raftnode/internal/recovery"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Types of the internal packages, which describe them.
+// Types of the internal packages that appear in the configuration and the status of a node.
 type (
-	Outcome     = locks.Outcome
-	Consistency = locks.Consistency
-	ReadInfo    = locks.ReadInfo
-	Hold        = locks.Hold
-	HoldState   = locks.HoldState
-	HoldCounts  = locks.HoldCounts
-	Ending      = locks.Ending
-	Keeping     = locks.Keeping
-	Loss        = locks.Loss
-
-	EventID      = events.ID
-	Event        = events.Event
-	Filter       = events.Filter
-	Delivery     = events.Delivery
-	Subscription = events.Subscription
-
 	Clock       = replica.Clock
 	SystemClock = replica.SystemClock
 	Timing      = replica.Timing
@@ -49,12 +29,6 @@ type (
 
 // Constants of these types.
 const (
-	Linearizable    = locks.Linearizable
-	Local           = locks.Local
-	WaitOver        = locks.WaitOver
-	ClusterReplaced = locks.ClusterReplaced
-	StaleSidecar    = locks.StaleSidecar
-
 	Voter = peers.Voter
 	Spare = peers.Spare
 	Agent = peers.Agent
@@ -84,26 +58,10 @@ var (
 	Fast = replica.Fast
 	LAN  = replica.LAN
 	WAN  = replica.WAN
-
-	// ErrTooSlow ends a subscription whose reader is too slow.
-	ErrTooSlow = events.ErrTooSlow
-	// ErrCutOff is the cause of the context of a caller that may repeat its request with the same lease.
-	ErrCutOff = locks.ErrCutOff
 )
 
 // TimingByName returns the profile fast, lan or wan.
 func TimingByName(name string) (Timing, error) { return replica.TimingByName(name) }
-
-// ParseEventID parses the result of EventID.String. It accepts no other form.
-func ParseEventID(s string) (EventID, bool) { return events.ParseID(s) }
-
-// CutOff returns the context of a caller that ends with ErrCutOff. It is cancelled with ctx, which must be
-// cancelled in the end.
-func CutOff(ctx context.Context) context.Context {
-	caller, cut := context.WithCancelCause(context.WithoutCancel(ctx))
-	context.AfterFunc(ctx, func() { cut(ErrCutOff) })
-	return caller
-}
 
 // Recover turns the data directory of a stopped node into a group of one, after its group has lost
 // most of its voters for good. It calls ask with a description of the directory, and changes nothing if
@@ -132,7 +90,6 @@ type Status struct {
 	LastIndex        uint64
 	CommitIndex      uint64
 	AppliedIndex     uint64 // applied by the state machine
-	StateIndex       uint64 // of the last command in this node's state
 	Voters           int
 	HealthyVoters    int
 	Role             Role        // of this node; empty before it has joined

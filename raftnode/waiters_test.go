@@ -10,6 +10,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // lockCommand acquires a lock; the lease ID is made from a short name.
@@ -22,7 +23,7 @@ func leaseOf(who string) lease.ID { return lease.ID(fmt.Sprintf("%s-0123456789ab
 
 // answerOf is what an acquire in the background came to.
 type answerOf struct {
-	out  Outcome
+	out  locks.Outcome
 	err  error
 	back time.Time
 }
@@ -38,7 +39,7 @@ func (h *host) background(ctx context.Context, c lease.Command, wait time.Durati
 	return back
 }
 
-func (w *world) mustHold(h *host, c lease.Command) Outcome {
+func (w *world) mustHold(h *host, c lease.Command) locks.Outcome {
 	w.t.Helper()
 	out, err := h.up().Acquire(within(5*time.Second), c, 0)
 	if err != nil || out.Code != lease.OK || out.Standing != lease.Holding {
@@ -69,7 +70,7 @@ func (w *world) mustRenew(h *host, name, who string) {
 func (w *world) look(name string) *lease.Info {
 	w.t.Helper()
 	a, _, err := w.follower().up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Locks,
-		Name: name}, Linearizable)
+		Name: name}, locks.Linearizable)
 	if err != nil || a.Info == nil {
 		w.t.Fatalf("look at %s: %v %v", name, a.Code, err)
 	}
@@ -83,7 +84,7 @@ func (w *world) queued(name string, n int) {
 		func() bool { return w.look(name).QueueLength == n })
 }
 
-func (w *world) wantGrant(answers <-chan answerOf, limit time.Duration, what string) Outcome {
+func (w *world) wantGrant(answers <-chan answerOf, limit time.Duration, what string) locks.Outcome {
 	w.t.Helper()
 	select {
 	case a := <-answers:
@@ -94,7 +95,7 @@ func (w *world) wantGrant(answers <-chan answerOf, limit time.Duration, what str
 	case <-time.After(limit):
 		w.t.Fatalf("%s: not within %v", what, limit)
 	}
-	return Outcome{}
+	return locks.Outcome{}
 }
 
 func TestWaiterIsAnsweredAtOnceThroughAnySidecar(t *testing.T) {
@@ -232,7 +233,7 @@ func TestClientThatHangsUpLeavesTheQueue(t *testing.T) {
 			}
 			w.queued("l", 0)
 			a, _, err := w.leader().up().Query(within(time.Second),
-				lease.Query{Kind: lease.QueryLease, Lease: leaseOf("waiter")}, Linearizable)
+				lease.Query{Kind: lease.QueryLease, Lease: leaseOf("waiter")}, locks.Linearizable)
 			if err != nil || a.Code != lease.LeaseEnded || a.Lease.Reason != lease.NotEnded {
 				t.Errorf("the lease of who hung up: %+v %v", a, err)
 			}
@@ -265,7 +266,7 @@ func TestCampaignOfACallerThatHungUpIsTakenBack(t *testing.T) {
 		f, l := w.follower(), w.leader()
 		leads := func(name string) bool {
 			a, _, err := l.up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Elections,
-				Name: name}, Linearizable)
+				Name: name}, locks.Linearizable)
 			return err == nil && a.Info != nil && a.Info.HolderCount == 1
 		}
 		hangUp := func(c lease.Command) {
@@ -312,7 +313,7 @@ func TestLateHangUpFreesNothingOfTheRetrysGrant(t *testing.T) {
 		<-one
 		w.sleep(8 * time.Second)
 		a, _, err := l.up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "l"},
-			Linearizable)
+			locks.Linearizable)
 		if err != nil || a.Info.HolderCount != 1 || a.Info.Holders[0].Token != out.Token {
 			t.Errorf("the grant is gone: %+v %v", a.Info, err)
 		}
@@ -403,7 +404,7 @@ func TestCloseNeverHangsWithCallsUnderWay(t *testing.T) {
 							case 2:
 								n.Do(ctx, lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "l", Lease: leaseOf("holder")})
 							default:
-								n.Query(ctx, lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "l"}, Linearizable)
+								n.Query(ctx, lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "l"}, locks.Linearizable)
 							}
 						})
 					}
@@ -440,7 +441,7 @@ func TestGrantBetweenTheAnswerAndTheWaitIsNotMissed(t *testing.T) {
 			w.sleep(time.Second) // the grant has been applied everywhere before anybody waits for it
 			granted := replica.NewNotifier()
 			waiting := replica.Watch{Key: replica.Key{Space: lease.Locks, Name: name, Lease: c.Lease}, Standing: lease.Waiting}
-			stop := h.up().replication().Watch(waiting, Linearizable, granted.Notify)
+			stop := h.up().replication().Watch(waiting, locks.Linearizable, granted.Notify)
 			select {
 			case <-granted:
 			case <-time.After(time.Second):

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // A client waits at a sidecar that crashes and repeats the call at another one with the same lease.
@@ -121,7 +122,7 @@ func TestHangUp_DuringGrant_IsNotToldHeld(t *testing.T) {
 			c.Space, c.Wait = space, space == lease.Elections
 			acquire := n.Do
 			if space == lease.Locks {
-				acquire = func(ctx context.Context, c lease.Command) (Outcome, error) { return n.Acquire(ctx, c, 0) }
+				acquire = func(ctx context.Context, c lease.Command) (locks.Outcome, error) { return n.Acquire(ctx, c, 0) }
 			}
 			var made *Error
 			if out, err := acquire(ctx, c); !errors.As(err, &made) || made.Code != OutcomeUnknown {

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
@@ -509,6 +510,6 @@ func (noRecorder) RenewalMargin(float64)             {}
 func (noRecorder) ExpiryLateness(float64)            {}
 
 // Acquire is AcquireUntil without another end of the wait.
-func (n *Node) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (Outcome, error) {
+func (n *Node) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
 	return n.AcquireUntil(ctx, c, wait, nil)
 }

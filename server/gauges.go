@@ -11,6 +11,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/metrics"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/server/config"
 )
 
@@ -65,7 +66,7 @@ func (g gauges) names() (all []metrics.Name) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(g.cfg.MetricsNames))) {
 		for kind, space := range map[string]lease.Space{"lock": lease.Locks, "election": lease.Elections} {
 			q := lease.Query{Kind: lease.QueryName, Space: space, Name: name}
-			answer, _, err := g.node.Query(context.Background(), q, raftnode.Local)
+			answer, _, err := g.node.Query(context.Background(), q, locks.Local)
 			if err != nil {
 				return nil
 			}
@@ -79,7 +80,7 @@ func (g gauges) names() (all []metrics.Name) {
 // rounds returns the rounds of the first locks that have any, from this node's replica.
 func (g gauges) rounds(now time.Time) (all []metrics.Round) {
 	q := lease.Query{Kind: lease.QueryNames, Space: lease.Locks, Limit: metrics.MaxNames, Rounds: true}
-	answer, _, err := g.node.Query(context.Background(), q, raftnode.Local)
+	answer, _, err := g.node.Query(context.Background(), q, locks.Local)
 	if err != nil {
 		return nil
 	}

@@ -26,7 +26,6 @@ import (
 
 var _ raftnode.Recorder = (*metrics.Metrics)(nil)
 var _ httpapi.Recorder = (*metrics.Metrics)(nil)
-var _ httpapi.Node = apiNode{}
 
 // Serve runs one sidecar until ctx ends, then shuts it down in order and returns nil. It starts
 // storage, then peers, then HTTP, and stops them in the reverse order. An error means that the
@@ -73,7 +72,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	api := httpapi.New(httpapi.Config{Node: apiNode{node}, Recorder: meters, Logger: log, Audit: cfg.Audit, AllowHosts: cfg.AllowHost,
+	api := httpapi.New(httpapi.Config{Node: node, Recorder: meters, Logger: log, Audit: cfg.Audit, AllowHosts: cfg.AllowHost,
 		MetricsHandler: meters.Handler(), Keys: keys, Version: version.Get().Version, DataDir: dataDir,
 		Connections: files.Clients, WithoutConsul: cfg.WithoutConsul})
 	clients := httpapi.NewConnLimit(files.Clients, log)
@@ -120,30 +119,6 @@ func newMeters(names []string) *metrics.Metrics {
 	v := version.Get()
 	return metrics.New(prometheus.NewRegistry(), map[string]string{"version": v.Version, "commit": v.Commit,
 		"goversion": v.Go, "raft": v.Raft}, names)
-}
-
-// apiNode is an httpapi.Node: it returns holds and subscriptions as the interfaces that the API
-// declares. They are only valid without an error.
-type apiNode struct{ *raftnode.Node }
-
-func (n apiNode) Hold(ctx context.Context, c lease.Command, wait time.Duration) (httpapi.Holding, raftnode.Outcome,
-	error) {
-	return n.Node.Hold(ctx, c, wait)
-}
-
-func (n apiNode) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-	done func(httpapi.Holding, raftnode.Outcome, error)) {
-	n.Node.StartHold(ctx, c, wait, changed, func(h *raftnode.Hold, out raftnode.Outcome, err error) { done(h, out, err) })
-}
-
-func (n apiNode) Resume(ctx context.Context, list []lease.Command, changed func(int),
-	done func(int, httpapi.Holding, raftnode.Outcome, error)) {
-	n.Node.Resume(ctx, list, changed, func(i int, h *raftnode.Hold, out raftnode.Outcome, err error) { done(i, h, out, err) })
-}
-
-func (n apiNode) Subscribe(ctx context.Context, after *raftnode.EventID, f raftnode.Filter) (httpapi.Subscription,
-	error) {
-	return n.Node.Subscribe(ctx, after, f)
 }
 
 // reportReadiness reports what the node waits for, then that it is ready, and that it stops when

@@ -13,7 +13,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 const sessionID1 = "0a0a0a0a-0000-4000-8000-000000000000"
@@ -30,21 +30,21 @@ type fakeSidecar struct {
 	refusal  lease.Code         // of every command
 }
 
-func (s *fakeSidecar) Do(ctx context.Context, c lease.Command) (raftnode.Outcome, error) {
+func (s *fakeSidecar) Do(ctx context.Context, c lease.Command) (locks.Outcome, error) {
 	s.client()
 	<-ctx.Done()
 	s.cause = context.Cause(ctx)
 	s.commands = append(s.commands, c)
 	if s.refusal != lease.OK {
 		refused := lease.Result{Code: s.refusal}
-		return raftnode.Outcome{Result: refused}, &Error{Result: refused}
+		return locks.Outcome{Result: refused}, &Error{Result: refused}
 	}
-	return raftnode.Outcome{Result: lease.Result{Value: c.Value}, ValidFor: 24 * time.Second}, nil
+	return locks.Outcome{Result: lease.Result{Value: c.Value}, ValidFor: 24 * time.Second}, nil
 }
 
-func (s *fakeSidecar) Query(ctx context.Context, _ lease.Query, _ raftnode.Consistency) (lease.Answer,
-	raftnode.ReadInfo, error) {
-	info := raftnode.ReadInfo{Asked: s.Boot()}
+func (s *fakeSidecar) Query(ctx context.Context, _ lease.Query, _ locks.Consistency) (lease.Answer,
+	locks.ReadInfo, error) {
+	info := locks.ReadInfo{Asked: s.Boot()}
 	answer, err := s.query(ctx)
 	return answer, info, err
 }
@@ -87,7 +87,7 @@ func withSessionOf(k *keys.Key, held ...string) *fakeSidecar {
 func TestAcquireKey_CallerDisconnects_KeepsGrant(t *testing.T) {
 	s := withSession()
 	answer, err := Key(s.call("PUT", "acquire="+sessionID1))
-	if err != nil || answer.Body != true || s.cause != raftnode.ErrCutOff || len(s.commands) != 1 {
+	if err != nil || answer.Body != true || s.cause != locks.ErrCutOff || len(s.commands) != 1 {
 		t.Fatalf("%+v, %v after %+v; the command ends because of %v", answer, err, s.commands, s.cause)
 	}
 	c := s.commands[0]

@@ -13,6 +13,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // group is a sidecar of a group with one replica, in fake time.
@@ -48,38 +49,38 @@ func (g *group) Status() raftnode.Status                { return raftnode.Status
 func (g *group) Ending() <-chan struct{}                { return nil }
 func (g *group) Wait() (context.Context, func(), error) { return context.Background(), func() {}, nil }
 func (g *group) Reserve() (func(), error)               { g.lists++; return func() { g.lists-- }, nil }
-func (g *group) Do(ctx context.Context, c lease.Command) (raftnode.Outcome, error) {
+func (g *group) Do(ctx context.Context, c lease.Command) (locks.Outcome, error) {
 	if f := g.between; f != nil {
 		g.between = nil
 		f()
 		if ctx.Err() != nil { // the command has waited until then
-			return raftnode.Outcome{}, ctx.Err()
+			return locks.Outcome{}, ctx.Err()
 		}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	c.Session, c.Seq = g.apply(lease.Command{Op: lease.OpOpenSession, Node: "n1"}).Session, 1
-	out := raftnode.Outcome{Result: g.apply(c)}
+	out := locks.Outcome{Result: g.apply(c)}
 	if out.ValidFor = out.Remaining; out.Code != lease.OK {
 		return out, &Error{Result: out.Result}
 	}
 	return out, ctx.Err()
 }
 
-func (g *group) Query(ctx context.Context, q lease.Query, _ raftnode.Consistency) (lease.Answer, raftnode.ReadInfo, error) {
+func (g *group) Query(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.away {
 		g.mu.Unlock()
 		<-ctx.Done()
 		g.mu.Lock()
-		return lease.Answer{}, raftnode.ReadInfo{}, ctx.Err()
+		return lease.Answer{}, locks.ReadInfo{}, ctx.Err()
 	}
-	return g.state.AnswerAt(q, lease.Time(g.Boot())), raftnode.ReadInfo{Asked: g.Boot()}, nil
+	return g.state.AnswerAt(q, lease.Time(g.Boot())), locks.ReadInfo{Asked: g.Boot()}, nil
 }
 
-func (g *group) QueryChange(ctx context.Context, q lease.Query, c raftnode.Consistency, after uint64,
-	wait time.Duration) (lease.Answer, raftnode.ReadInfo, error) {
+func (g *group) QueryChange(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
+	wait time.Duration) (lease.Answer, locks.ReadInfo, error) {
 	for end := g.Boot() + wait; ; {
 		answer, info, err := g.Query(ctx, q, c)
 		if last, _ := answer.LastChange(); err != nil || last > after || g.Boot() >= end {

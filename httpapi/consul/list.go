@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // A list has the keys that have a value or a session. It shows a session for as long as the group knows it as the holder,
@@ -110,7 +110,7 @@ func (c *Call) awaitChange(prefix string, l *list, end time.Duration) error {
 	defer cancel()
 	ask := aboutKeys(prefix)
 	ask.Limit = 1 // the answer is not used
-	_, _, err := c.QueryChange(ctx, ask, raftnode.Linearizable, l.index, wait)
+	_, _, err := c.QueryChange(ctx, ask, locks.Linearizable, l.index, wait)
 	if c.APIKey.Life.Err() != nil {
 		return ErrRevoked
 	}
@@ -121,7 +121,7 @@ func (c *Call) awaitChange(prefix string, l *list, end time.Duration) error {
 // have changes that are later than the index of the list, so a client that waits hears of them again.
 func (c *Call) readList(prefix string, values bool) (l list, err error) {
 	for ask := aboutKeys(prefix); ; {
-		answer, info, err := c.Query(c.Request.Context(), ask, raftnode.Linearizable)
+		answer, info, err := c.Query(c.Request.Context(), ask, locks.Linearizable)
 		if err != nil {
 			return l, err
 		}

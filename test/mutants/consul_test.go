@@ -26,5 +26,5 @@ var consulBugs = []mutant{
 	{"Consul: any API key can use a session", "httpapi/consul/session.go",
 		"|| k.ReachesAll() ||", "|| k.May(keys.Read) ||", "./httpapi/consul", "OtherAPIKey"},
 	{"Consul: a caller that disconnects gives its grant back", "httpapi/consul/key_calls.go",
-		"raftnode.CutOff(c.Request.Context())", "c.Request.Context()", "./httpapi/consul", "KeepsGrant"},
+		"locks.CutOff(c.Request.Context())", "c.Request.Context()", "./httpapi/consul", "KeepsGrant"},
 }

@@ -46,6 +46,14 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 // sidecar: until the lease expires.
 var ErrCutOff = fmt.Errorf("the connection was cut: %w", context.Canceled)
 
+// CutOff returns the context of a caller that ends with ErrCutOff. It is cancelled with ctx, which must be
+// cancelled in the end.
+func CutOff(ctx context.Context) context.Context {
+	caller, cut := context.WithCancelCause(context.WithoutCancel(ctx))
+	context.AfterFunc(ctx, func() { cut(ErrCutOff) })
+	return caller
+}
+
 // endingOp returns the operation that ends the attempt of a caller that has disconnected.
 func endingOp(ctx context.Context) lease.Op {
 	if errors.Is(context.Cause(ctx), ErrCutOff) {

@@ -28,7 +28,7 @@ func (s *Service) Start(ctx context.Context, c lease.Command, done func(Outcome,
 // StartHold is Hold for a lock, and returns at once like Start. changed is called when the state of
 // the hold may have changed, perhaps before done. Neither function may block or call the hold.
 func (s *Service) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-	done func(*Hold, Outcome, error)) {
+	done func(Hold, Outcome, error)) {
 	s.markAttempt(&c)
 	c.Hold, c.Wait = true, wait != 0
 	s.start(ctx, submission{command: c}, startTimeout, func(out Outcome, id identity) {
@@ -39,7 +39,13 @@ func (s *Service) StartHold(ctx context.Context, c lease.Command, wait time.Dura
 		a := s.acquisitionOf(&c, wait)
 		a.last = id
 		done(s.newHold(a, &out, changed), out, nil)
-	}, func(ctx context.Context, b *begun) { done(s.hold(ctx, c, wait, changed, b)) })
+	}, func(ctx context.Context, b *begun) {
+		if h, out, err := s.hold(ctx, c, wait, changed, b); h != nil {
+			done(h, out, nil)
+		} else {
+			done(nil, out, err)
+		}
+	})
 }
 
 // begun is a command that was sent once, and what came of it.

@@ -1,5 +1,5 @@
 // Package events stores the last events of this node's replica, and serves any number of
-// subscribers.
+// subscribers. It is not for other modules: any release may change it.
 //
 // Every replica makes the same events from the same log entries, under the same IDs. So a
 // subscriber may resume at another node. See docs/adr/0011-events-from-every-replica.md.

@@ -13,22 +13,22 @@ import (
 // holdSet has the open holds of a sidecar. It is safe for concurrent use.
 type holdSet struct {
 	mu     sync.Mutex
-	byKey  map[replica.Key][]*Hold
+	byKey  map[replica.Key][]*hold
 	losses []Loss // the latest, the oldest first. Ago is the time of the loss, by the boot clock
 }
 
-func (s *holdSet) add(h *Hold) {
+func (s *holdSet) add(h *hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := h.acquisition.key
 	s.byKey[key] = append(s.byKey[key], h)
 }
 
-func (s *holdSet) remove(h *Hold) {
+func (s *holdSet) remove(h *hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := h.acquisition.key
-	rest := slices.DeleteFunc(s.byKey[key], func(one *Hold) bool { return one == h })
+	rest := slices.DeleteFunc(s.byKey[key], func(one *hold) bool { return one == h })
 	if s.byKey[key] = rest; len(rest) == 0 {
 		delete(s.byKey, key)
 	}
@@ -41,7 +41,7 @@ func (s *holdSet) has(key replica.Key) bool {
 	return len(s.byKey[key]) > 0
 }
 
-func (s *holdSet) list() (all []*Hold) {
+func (s *holdSet) list() (all []*hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, some := range s.byKey {

@@ -188,7 +188,7 @@ func (c *searchClient) hold(cmd lease.Command) {
 }
 
 // follow watches a hold for a while. It reports whether the client was told that it holds the name.
-func (c *searchClient) follow(h *Hold, cmd *lease.Command) (told bool) {
+func (c *searchClient) follow(h Hold, cmd *lease.Command) (told bool) {
 	for until := time.Now().Add(c.upTo(12 * time.Second)); time.Now().Before(until); {
 		now := h.State()
 		switch {

@@ -11,7 +11,7 @@ import (
 // of them. list has the acquires that StartHold would get. done gets the outcome of each, and changed
 // is called for each, as for StartHold.
 func (s *Service) Resume(ctx context.Context, list []lease.Command, changed func(i int),
-	done func(i int, h *Hold, out Outcome, err error)) {
+	done func(i int, h Hold, out Outcome, err error)) {
 	sub := submission{command: lease.Command{Op: lease.OpResume}, retryOverload: true}
 	for i := range list {
 		c := &list[i]

@@ -118,9 +118,9 @@ func TestStartHold_LeaseRevoked_IsLost(t *testing.T) {
 		if _, err := s.Do(t.Context(), acquire(lease.Locks, "first", "other")); err != nil {
 			t.Fatal(err)
 		}
-		changes, held := 0, make(chan *Hold, 1)
+		changes, held := 0, make(chan Hold, 1)
 		c := acquire(lease.Locks, "l", "holder")
-		s.StartHold(t.Context(), c, 0, func() { changes++ }, func(h *Hold, _ Outcome, err error) {
+		s.StartHold(t.Context(), c, 0, func() { changes++ }, func(h Hold, _ Outcome, err error) {
 			if err != nil {
 				t.Error(err)
 			}

@@ -49,7 +49,20 @@ type Delivery struct {
 
 // Subscription follows the events of this node's replica. Only one goroutine may use it. It needs
 // no close.
-type Subscription struct {
+type Subscription interface {
+	// Next waits for the next delivery and returns it. While the filter excludes many events, some
+	// deliveries have only a position: the feed would soon forget the previous one. It returns ErrTooSlow,
+	// ErrEnded, or the error of ctx. After an error of ctx, Next can be called again.
+	Next(ctx context.Context) (Delivery, error)
+	// Position returns the position after all events that were delivered or excluded by the filter.
+	Position() ID
+	// Index returns the index of the state when the subscription began.
+	Index() uint64
+	// Age returns how long ago the subscription last had all committed entries.
+	Age() time.Duration
+}
+
+type subscription struct {
 	feed    *Feed
 	replica Replica
 	filter  Filter
@@ -64,8 +77,8 @@ type Subscription struct {
 
 // Subscribe follows a feed after a position. If after is nil, or the feed lacks an event after it,
 // the first delivery is the whole state.
-func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) *Subscription {
-	s := &Subscription{feed: f, replica: r, filter: filter, fresh: true}
+func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
+	s := &subscription{feed: f, replica: r, filter: filter, fresh: true}
 	_, head := f.end()
 	s.index, s.id = max(head.Index, 1)-1, head
 	if after != nil && !head.Before(*after) {
@@ -76,10 +89,7 @@ func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) *Subscription {
 	return s
 }
 
-// Next waits for the next delivery and returns it. While the filter excludes many events, some
-// deliveries have only a position: the feed would soon forget the previous one. It returns ErrTooSlow,
-// ErrEnded, or the error of ctx. After an error of ctx, Next can be called again.
-func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
+func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 	for {
 		news := s.feed.news.Wait()
 		if s.fresh {
@@ -122,14 +132,14 @@ func (s *Subscription) Next(ctx context.Context) (Delivery, error) {
 }
 
 // begin returns the whole state and the position after it, both taken at the same moment.
-func (s *Subscription) begin() Delivery {
+func (s *subscription) begin() Delivery {
 	s.known = s.replica.FreshAt()
 	state := s.replica.Snapshot(func() { s.at, s.id = s.feed.end() })
 	s.fresh = false
 	return Delivery{State: &state, ID: s.id}
 }
 
-func (s *Subscription) wanted(events []Event) []Event {
+func (s *subscription) wanted(events []Event) []Event {
 	wanted := events[:0]
 	for i := range events {
 		if s.filter.Wants(&events[i].Event) {
@@ -139,21 +149,18 @@ func (s *Subscription) wanted(events []Event) []Event {
 	return wanted
 }
 
-// Position returns the position after all events that were delivered or excluded by the filter.
-func (s *Subscription) Position() ID { return s.id }
+func (s *subscription) Position() ID { return s.id }
 
-// Index returns the index of the state when the subscription began.
-func (s *Subscription) Index() uint64 { return s.index }
+func (s *subscription) Index() uint64 { return s.index }
 
-// Age returns how long ago the subscription last had all committed entries.
-func (s *Subscription) Age() time.Duration {
+func (s *subscription) Age() time.Duration {
 	s.updateKnown(s.replica.FreshAt())
 	return max(0, time.Since(s.known))
 }
 
 // updateKnown records that the feed had all entries committed by a time, if the subscription is at
 // the end of the feed.
-func (s *Subscription) updateKnown(committed time.Time) {
+func (s *subscription) updateKnown(committed time.Time) {
 	if end, _ := s.feed.end(); end == s.at {
 		s.known = committed
 	}

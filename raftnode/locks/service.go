@@ -2,7 +2,8 @@
 // the queue for them, and renews their leases. It knows which of them lead an election without a
 // network request.
 //
-// The package reaches the replicated state only through Group.
+// The package reaches the replicated state only through Group. It is not for other modules: any
+// release may change it.
 package locks
 
 import (
@@ -76,7 +77,7 @@ type Service struct {
 // New returns a service that runs until ctx ends.
 func New(ctx context.Context, cfg Config) *Service {
 	s := &Service{cfg: cfg, ctx: ctx, session: session{opening: make(chan struct{}, 1)},
-		holds: holdSet{byKey: map[replica.Key][]*Hold{}}}
+		holds: holdSet{byKey: map[replica.Key][]*hold{}}}
 	s.ending, s.endWaits = context.WithCancel(context.Background())
 	s.renewer = &renewer{service: s, hurried: replica.NewNotifier(), all: map[*renewedLease]struct{}{}}
 	return s

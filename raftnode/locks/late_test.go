@@ -21,7 +21,7 @@ func TestHold_ForcedWhileWaitEnds_HasNoSuccessor(t *testing.T) {
 		}
 		first := acquire(lease.Locks, "l", "first")
 		do(first)
-		begun, applied := make(chan *Hold, 1), make(chan struct{})
+		begun, applied := make(chan Hold, 1), make(chan struct{})
 		g.before = func(w *lease.Command) {
 			if w.Op != lease.OpEndWait {
 				return

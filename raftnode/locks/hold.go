@@ -13,9 +13,24 @@ import (
 // in the queue, claims the grant, and renews the lease together with all others. It knows until
 // when the lease is safe. The caller of Service.Hold must call End. All methods are safe for
 // concurrent use.
-//
-// A hold has a goroutine only while it waits. After that, the renewer reports every change.
-type Hold struct {
+type Hold interface {
+	// State returns the current state. A hold whose safe deadline has passed is lost, even if no Raft
+	// leader can be reached.
+	State() HoldState
+	// Changed returns a channel that is signaled when State may have changed. It is nil for holds from
+	// StartHold and Resume, which use a callback instead.
+	Changed() <-chan struct{}
+	// EndWait ends the wait early, and returns at once. If the hold has not been granted by then, it is
+	// lost with the reason [WaitOver] once its lease has left the queue.
+	EndWait()
+	// End ends the hold. It has no effect on the cluster if the hold is lost.
+	End(Ending)
+	// Released ends a hold whose lease the client has released itself.
+	Released()
+}
+
+// hold implements Hold. It has a goroutine only while it waits. After that, the renewer reports every change.
+type hold struct {
 	service     *Service
 	acquisition *acquisition
 	lease       *renewedLease
@@ -69,19 +84,20 @@ const (
 //
 // If the outcome's Code is not OK, there is no hold, and no place or lease remains. ctx limits only
 // this call. A cancelled ctx means that the caller has disconnected.
-func (s *Service) Hold(ctx context.Context, c lease.Command, wait time.Duration) (*Hold, Outcome, error) {
+func (s *Service) Hold(ctx context.Context, c lease.Command, wait time.Duration) (Hold, Outcome, error) {
 	changes := replica.NewNotifier()
 	h, out, err := s.hold(ctx, c, wait, changes.Notify, nil)
-	if h != nil {
-		h.changes = changes
-		h.watchNow()
+	if h == nil {
+		return nil, out, err
 	}
-	return h, out, err
+	h.changes = changes
+	h.watchNow()
+	return h, out, nil
 }
 
 // hold is Hold, and continues with the first try of the command, if b is not nil.
 func (s *Service) hold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-	b *begun) (*Hold, Outcome, error) {
+	b *begun) (*hold, Outcome, error) {
 	if err := s.admit(ctx, &c, b); err != nil {
 		return nil, Outcome{}, err
 	}
@@ -103,8 +119,8 @@ func (s *Service) hold(ctx context.Context, c lease.Command, wait time.Duration,
 }
 
 // newHold returns the hold for a place that an acquisition has got.
-func (s *Service) newHold(a *acquisition, out *Outcome, changed func()) *Hold {
-	h := &Hold{service: s, acquisition: a, owner: out.Owner, changed: changed,
+func (s *Service) newHold(a *acquisition, out *Outcome, changed func()) *hold {
+	h := &hold{service: s, acquisition: a, owner: out.Owner, changed: changed,
 		state: HoldState{TTL: out.TTL}}
 	h.lease = newRenewedLease(&a.command, true, out.TTL, h.renewed, h.describe)
 	h.lease.watch = h.watch
@@ -135,12 +151,9 @@ func keptOf(out *Outcome) lease.Kept {
 		Position: out.Position, Reason: out.Reason, Why: out.Why}
 }
 
-// Changed returns a channel that has a value when State may have changed.
-func (h *Hold) Changed() <-chan struct{} { return h.changes }
+func (h *hold) Changed() <-chan struct{} { return h.changes }
 
-// State returns the present state. A hold whose safe deadline has passed is lost, even if no Raft
-// leader can be reached.
-func (h *Hold) State() HoldState {
+func (h *hold) State() HoldState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.state.Standing == lease.Holding {
@@ -151,13 +164,13 @@ func (h *Hold) State() HoldState {
 	return h.state
 }
 
-func (h *Hold) describe() Keeping {
+func (h *hold) describe() Keeping {
 	key := h.acquisition.key
 	return Keeping{key.Space, key.Name, h.owner, false, h.State()}
 }
 
 // renewed takes a result from the renewer.
-func (h *Hold) renewed(r renewal) {
+func (h *hold) renewed(r renewal) {
 	if r.doubt != lease.OK {
 		h.mu.Lock()
 		h.state.Doubt = r.doubt
@@ -171,7 +184,7 @@ func (h *Hold) renewed(r renewal) {
 
 // update applies the state machine's answer about the lease. sent is when the command was first
 // sent.
-func (h *Hold) update(k lease.Kept, sent time.Duration) {
+func (h *hold) update(k lease.Kept, sent time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ended || h.state.Lost != "" {
@@ -208,7 +221,7 @@ func (h *Hold) update(k lease.Kept, sent time.Duration) {
 }
 
 // lose ends the hold without asking the group, unless it has ended.
-func (h *Hold) lose(reason LostReason) {
+func (h *hold) lose(reason LostReason) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.ended && h.state.Lost == "" {
@@ -216,7 +229,7 @@ func (h *Hold) lose(reason LostReason) {
 	}
 }
 
-func (h *Hold) loseLocked(reason LostReason, why string) {
+func (h *hold) loseLocked(reason LostReason, why string) {
 	s, key := h.service, h.acquisition.key
 	if h.state.Standing == lease.Holding && reason == LostReason(lease.Expired.String()) {
 		why = s.cfg.Pauses.Explain(h.until)

@@ -9,7 +9,7 @@ import (
 )
 
 // run follows the place until it leaves the queue or End is called.
-func (h *Hold) run() {
+func (h *hold) run() {
 	defer close(h.done)
 	for h.ctx.Err() == nil && h.State().Standing == lease.Waiting {
 		h.awaitGrant()
@@ -18,7 +18,7 @@ func (h *Hold) run() {
 }
 
 // awaitGrant waits until a place in the queue may have changed, and gets its new state.
-func (h *Hold) awaitGrant() {
+func (h *hold) awaitGrant() {
 	switch h.acquisition.await(h.ctx) {
 	case placeChanged:
 		h.renew()
@@ -40,9 +40,7 @@ func (h *Hold) awaitGrant() {
 	}
 }
 
-// EndWait ends the wait before its time. If the hold has not got the name by then, it is lost with the
-// reason [WaitOver], once its lease has left the queue. EndWait returns at once.
-func (h *Hold) EndWait() {
+func (h *hold) EndWait() {
 	if h.endWait != nil {
 		h.endWait()
 	}
@@ -50,7 +48,7 @@ func (h *Hold) EndWait() {
 
 // watch makes the renewer renew a held lease at once when it may have changed. The answer has the
 // state of the lease. The renewer calls watch.
-func (h *Hold) watch() {
+func (h *hold) watch() {
 	stop := h.service.cfg.Group.Watch(replica.Watch{Key: h.acquisition.key, Standing: lease.Holding}, Linearizable,
 		func() { h.service.renewer.hurry(h.lease) })
 	h.mu.Lock()
@@ -66,14 +64,14 @@ func (h *Hold) watch() {
 }
 
 // watchNow watches a held lease without waiting for the next check of the renewer.
-func (h *Hold) watchNow() {
+func (h *hold) watchNow() {
 	if h.State().Standing == lease.Holding {
 		h.service.renewer.watched(h.lease)
 		h.watch()
 	}
 }
 
-func (h *Hold) unwatch() {
+func (h *hold) unwatch() {
 	h.mu.Lock()
 	stop := h.stopWatch
 	h.stopWatch = nil
@@ -86,7 +84,7 @@ func (h *Hold) unwatch() {
 // renew renews only this lease. The answer contains the state of the lease, and the renewal claims
 // a grant. A repeated acquire would be wrong: it could revive an attempt that a later one of the
 // client has replaced.
-func (h *Hold) renew() {
+func (h *hold) renew() {
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: []lease.Renewal{h.lease.renewal}}
 	out, _, err := h.service.submit(h.ctx, submission{command: c, retryOverload: true})
 	if err == nil && len(out.Kept) == 1 {
@@ -97,7 +95,7 @@ func (h *Hold) renew() {
 }
 
 // handle applies an outcome. After an error it waits before run tries again.
-func (h *Hold) handle(out Outcome, err error) {
+func (h *hold) handle(out Outcome, err error) {
 	var made *replica.Error
 	switch {
 	case err == nil:
@@ -110,7 +108,7 @@ func (h *Hold) handle(out Outcome, err error) {
 }
 
 // askToClose asks the owner of the connection to close it.
-func (h *Hold) askToClose() {
+func (h *hold) askToClose() {
 	h.mu.Lock()
 	h.state.Closing = true
 	h.mu.Unlock()
@@ -118,7 +116,7 @@ func (h *Hold) askToClose() {
 }
 
 // awaitClose is askToClose, and waits for the call of End.
-func (h *Hold) awaitClose() {
+func (h *hold) awaitClose() {
 	h.askToClose()
 	<-h.ctx.Done()
 }
@@ -142,7 +140,7 @@ type Ending struct {
 // A hold may be lost because its deadline has passed while no Raft leader could be reached. Its
 // lease may still be alive then, because cluster time stands still without a Raft leader. End does
 // not release it: the client may have renewed it through another sidecar.
-func (h *Hold) End(e Ending) {
+func (h *hold) End(e Ending) {
 	if !h.leave() {
 		return
 	}
@@ -161,12 +159,11 @@ func (h *Hold) End(e Ending) {
 	}
 }
 
-// Released ends a hold whose lease its client has released.
-func (h *Hold) Released() { h.leave() }
+func (h *hold) Released() { h.leave() }
 
 // leave stops the work for this hold at this sidecar. It returns false if the hold was lost, or if leave
 // had been called before.
-func (h *Hold) leave() bool {
+func (h *hold) leave() bool {
 	h.mu.Lock()
 	again, lost := h.ended, h.state.Lost != ""
 	h.ended = true

@@ -22,8 +22,8 @@ func TestResume_SomeLeasesHold_OthersAreRefused(t *testing.T) {
 		for i := range list {
 			list[i].Attempt = 2
 		}
-		holds, codes := make([]*Hold, 3), make([]lease.Code, 3)
-		s.Resume(t.Context(), list, func(int) {}, func(i int, h *Hold, out Outcome, err error) {
+		holds, codes := make([]Hold, 3), make([]lease.Code, 3)
+		s.Resume(t.Context(), list, func(int) {}, func(i int, h Hold, out Outcome, err error) {
 			if holds[i], codes[i] = h, out.Code; err != nil {
 				t.Error(err)
 			}
