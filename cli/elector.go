@@ -12,6 +12,7 @@ import (
 
 	"github.com/sidelock/sidelock/cli/candidate"
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -64,7 +65,7 @@ func (e *electorCommand) answer(ctx context.Context, x *candidate.Candidate, l n
 	answerWithin := min(maxElectorAnswer, e.TTL/20)
 	a := &leaderAnswers{leader: x.Leader, within: answerWithin, lasting: e.Poll + answerWithin}
 	log := newLogger(m.out, slog.LevelWarn.String(), LogText)
-	server := httpapi.NewServer(a, log, httpapi.NewConnLimit(httpapi.MaxOpsConnections, log))
+	server := httpapi.NewServer(a, log, admission.NewConnLimit(httpapi.MaxOpsConnections, log))
 	server.WriteTimeout = electorWriteWithin // an answer is small, so only a client that does not read needs longer
 	defer server.Close()
 	if l != nil {

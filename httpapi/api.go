@@ -9,6 +9,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -45,23 +46,7 @@ type API struct {
 	guard    guard
 	routes   []route
 	nodeName []string // value of the Sidelock-Node header, and the default owner
-
-	// requests limits all requests except those of administrators. The remaining connections are
-	// reserved for renewals, releases and probes.
-	requests *limiter
-	watches  *limiter // limits waiting reads: event streams and long polls
-	streams  *limiter // limits open streams: holds, events and pipelines
-	running  *limiter // limits calls of pipelines that end by themselves
-	waiting  *limiter // limits calls of pipelines that wait in a queue
-	held     *limiter // limits locks that pipelines hold
-	lists    room     // for lists until they are sent
-	answers  room     // for large answers and frames that clients are receiving
-	bodies   room     // for large requests
-	writes   room     // for large values of locks, until they are stored
-	garbage  garbageLimiter
-	// stateEncoder is a semaphore that lets one event stream at a time encode a frame of its initial
-	// state. Hundreds of streams that encode concurrently would delay all other requests for seconds.
-	stateEncoder chan struct{}
+	limits   *admission.Controller
 }
 
 // New returns an API. It reads the name of the node once, because the name can only change with a
@@ -75,18 +60,22 @@ func New(c Config) *API {
 		guard:    newGuard(c.AllowHosts),
 		routes:   served(!c.WithoutConsul),
 		nodeName: []string{c.Node.Status().Name},
-
-		stateEncoder: make(chan struct{}, 1),
 	}
-	a.lists.most, a.lists.log = MaxInFlight, a.log
-	a.answers.most, a.answers.log = MaxInFlight, a.log
-	a.bodies.most, a.bodies.log = MaxBodies, a.log
-	a.writes.most, a.writes.log = MaxWrites, a.log
+	// The connections beyond Requests are reserved for renewals, releases and probes.
 	connections := cmp.Or(c.Connections, MaxConnections)
-	a.requests, a.watches = newLimiter(connections-connections/reservedShare), newLimiter(min(MaxWatches, connections/4))
-	a.streams = newLimiter(MaxStreams - MaxStreams/reservedShare)
-	a.streams.reserved = MaxStreams / reservedShare
-	a.running, a.waiting, a.held = newLimiter(MaxRunningCalls), newLimiter(MaxWaitingCalls), newLimiter(MaxHeldCalls)
+	a.limits = admission.New(admission.Config{
+		Requests:       connections - connections/reservedShare,
+		Watches:        min(MaxWatches, connections/4),
+		Streams:        MaxStreams - MaxStreams/reservedShare,
+		ResumedStreams: MaxStreams / reservedShare,
+		Running:        MaxRunningCalls,
+		Waiting:        MaxWaitingCalls,
+		Held:           MaxHeldCalls,
+		ResponseBytes:  MaxInFlight,
+		BodyBytes:      MaxBodies,
+		WriteBytes:     MaxWrites,
+		Logger:         a.log,
+	})
 	return a
 }
 
@@ -122,11 +111,11 @@ func (a *API) PeerHandler() http.Handler {
 func anyRoute(*route) bool { return true }
 
 // Streams returns the number of open streams.
-func (a *API) Streams() int { return a.streams.count() }
+func (a *API) Streams() int { return a.limits.Streams.InUse() }
 
 // Pipelined returns how many calls of pipelines run, wait in a queue, and hold a lock.
 func (a *API) Pipelined() (running, waiting, held int) {
-	return a.running.count(), a.waiting.count(), a.held.count()
+	return a.limits.Running.InUse(), a.limits.Waiting.InUse(), a.limits.Held.InUse()
 }
 
 // listenerPolicy has the rules for all requests of one listener.
@@ -136,7 +125,7 @@ type listenerPolicy struct {
 	admin bool                         // all callers are administrators
 
 	peers   bool // callers are agents, on behalf of clients that they have authorised
-	bounded bool // requests count against API.requests
+	bounded bool // requests count against the Requests limiter
 }
 
 func (a *API) engine(serves func(*route) bool, d listenerPolicy) *gin.Engine {
@@ -165,7 +154,7 @@ func (a *API) engine(serves func(*route) bool, d listenerPolicy) *gin.Engine {
 // NewServer returns a server with the limits of this package. It has no write timeout, because that
 // would end requests that wait. Connections of Listen and Watch have a deadline for each write. limit
 // may be nil.
-func NewServer(h http.Handler, log *slog.Logger, limit *ConnLimit) *http.Server {
+func NewServer(h http.Handler, log *slog.Logger, limit *admission.ConnLimit) *http.Server {
 	const slack = 4096 // net/http adds this to the configured limit
 	s := &http.Server{
 		Handler:                      h,
@@ -179,8 +168,8 @@ func NewServer(h http.Handler, log *slog.Logger, limit *ConnLimit) *http.Server 
 	}
 	s.Protocols.SetHTTP1(true)
 	if limit != nil {
-		s.ConnState = limit.count
-		limited := context.WithValue(context.Background(), limitKey{}, limit)
+		s.ConnState = limit.ConnState
+		limited := context.WithValue(context.Background(), connLimitKey{}, limit)
 		s.BaseContext = func(net.Listener) context.Context { return limited }
 	}
 	if log != nil {

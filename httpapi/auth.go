@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
@@ -45,15 +46,15 @@ func (a *access) spans(prefix string) ([]keys.Span, *problem) {
 func (a *access) keyRevoked() bool { return a.key.Life.Err() != nil }
 
 // identify returns the caller of the request, for the limits per caller.
-func (a *access) identify(r *http.Request) caller {
+func (a *access) identify(r *http.Request) admission.Caller {
 	if a.key != keys.Unrestricted {
-		return caller{key: a.key}
+		return admission.Caller{Key: a.key}
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // fails for a Unix socket
 	if addr := from.Addr().Unmap(); a.keyed || !addr.IsLoopback() {
-		return caller{addr: addr}
+		return admission.Caller{Addr: addr}
 	}
-	return caller{}
+	return admission.Caller{}
 }
 
 // authorise checks the API key of the request, and whether the key may make this call. It runs

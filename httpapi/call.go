@@ -12,6 +12,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
@@ -40,12 +41,12 @@ type call struct {
 	relayed bool      // the caller is an agent, on behalf of its client
 	start   time.Time // arrival of the request
 
-	caller    caller        // the caller in API.requests
-	counted   bool          // the request counts in API.requests
-	overLimit bool          // API.requests was full
-	took      time.Duration // time until a stream began; 0: not a stream
+	caller    admission.Caller
+	ticket    admission.Ticket // in the Requests limiter or, for a line of a pipeline, in Running
+	overLimit bool             // the Requests limiter was full
+	took      time.Duration    // time until a stream began; 0: not a stream
 
-	room *transfer // for a list until it is sent, or a value until it is stored; nil: none
+	room *admission.Reservation // for a list until it is sent, or a value until it is stored; nil: none
 
 	staleness time.Duration // greatest staleness of the local reads for this answer
 }
@@ -61,10 +62,8 @@ func (a *API) serve(r *route, d listenerPolicy) gin.HandlerFunc {
 		if q.took == 0 {
 			q.took = time.Since(q.start)
 		}
-		if q.counted {
-			a.requests.leave(q.caller)
-		}
-		q.room.leave()
+		q.ticket.Release()
+		q.room.Release()
 		a.recorder.Request(r.op, label(code), q.took.Seconds())
 	}
 }
@@ -129,11 +128,12 @@ func (q *call) admit(d *listenerPolicy) (p *problem) {
 	return nil
 }
 
-// count counts the request in API.requests. Call it when the whole request has arrived: a client
+// count counts the request in the Requests limiter. Call it when the whole request has arrived: a client
 // that goes no further must not keep others out.
 func (q *call) count() *problem {
-	q.counted, q.overLimit = true, !q.api.requests.enter(q.caller)
-	if q.overLimit && !q.route.always() {
+	var withinLimit bool
+	q.ticket, withinLimit = q.api.limits.Requests.Force(q.caller)
+	if q.overLimit = !withinLimit; q.overLimit && !q.route.always() {
 		q.gin.Writer.Header().Set("Connection", "close")
 		return &problem{code: api.SidecarFull}
 	}
@@ -141,26 +141,28 @@ func (q *call) count() *problem {
 }
 
 // reserve reserves memory for a list before it is built. It returns a problem if none becomes
-// available within roomWithin.
+// available within [admission.ReserveTimeout].
 func (q *call) reserve() *problem {
 	ctx := q.r.Context()
-	if q.room = q.api.lists.reserve(ctx, expectedAnswer, nil); q.room == nil || !q.api.awaitMemory(ctx) {
+	if q.room = q.api.limits.Lists.Reserve(ctx, expectedAnswer, nil); q.room == nil || !q.api.limits.AwaitMemory(ctx) {
 		return &problem{code: raftnode.Overloaded,
 			detail: "nothing happened; this sidecar builds as many lists as its memory allows; try again a little later"}
 	}
 	return nil
 }
 
-// awaitMemory waits until earlier bulk responses have left memory, so that another one may be built.
-// On a busy machine, both the responses of disconnected clients and garbage can linger. It returns
-// false if those responses outlast ctx or roomWithin; the wait for a collection is not limited.
-func (a *API) awaitMemory(ctx context.Context) bool {
-	if !a.answers.drain(ctx) {
-		return false
+// acquireSlot takes a slot of a limiter for the caller, or returns a problem with the given detail.
+func (q *call) acquireSlot(l *admission.Limiter, detail string) (admission.Ticket, *problem) {
+	ticket, ok := l.Acquire(q.caller)
+	if !ok {
+		return ticket, &problem{code: api.SidecarFull, detail: detail}
 	}
-	a.garbage.wait()
-	return true
+	return ticket, nil
 }
+
+// tooManyWatches is the detail for an event stream or a blocking query above the Watches limiter.
+const tooManyWatches = "this sidecar, or this caller's share of it, has no room for another event stream or long poll; " +
+	"close some, or ask another sidecar"
 
 // readParams reads and checks the parameters, and starts to watch the client of a waiting request.
 func (q *call) readParams(d *listenerPolicy) *problem {
@@ -323,10 +325,11 @@ func (q *call) query(ask lease.Query) (lease.Answer, *problem) {
 	var info locks.ReadInfo
 	var err error
 	if q.v.given.has(pIndex) {
-		if p := q.api.watches.open(q.caller, tooManyWatches); p != nil {
+		watch, p := q.acquireSlot(q.api.limits.Watches, tooManyWatches)
+		if p != nil {
 			return answer, p
 		}
-		defer q.api.watches.leave(q.caller)
+		defer watch.Release()
 		answer, info, err = q.api.node.QueryChange(ctx, ask, q.v.consistency, q.v.index, q.v.wait)
 	} else {
 		answer, info, err = q.api.node.Query(ctx, ask, q.v.consistency)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
@@ -39,7 +40,7 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 		return locks.Outcome{}, ctx.Err()
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	s, done := httpapi.NewServer(h, nil, httpapi.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
+	s, done := httpapi.NewServer(h, nil, admission.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
 	follow, rests := s.ConnState, make(chan struct{}, most) // the server knows of that a moment after its client
 	s.ConnState = func(c net.Conn, now http.ConnState) {
 		if follow(c, now); now == http.StateIdle {
@@ -148,7 +149,7 @@ func halfRequestsMakeRoom(t *testing.T, half string) {
 	}
 	handled := make(recorder, most+1)
 	api := httpapi.New(httpapi.Config{Node: newFakeNode(), Recorder: handled}).Handler()
-	s, done := httpapi.NewServer(api, nil, httpapi.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
+	s, done := httpapi.NewServer(api, nil, admission.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
 	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // only the connection limit may close a connection
 	counts := http.StateNew                   // from when on the connection is idle
 	if strings.Contains(half, "\r\n\r\n") {
@@ -313,7 +314,7 @@ func TestConnectionLimit_ManyConnect_EachHasTime(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil,
-			httpapi.NewConnLimit(most, slog.New(slog.DiscardHandler)))
+			admission.NewConnLimit(most, slog.New(slog.DiscardHandler)))
 		go func() { _ = s.Serve(httpapi.Watch(l)) }()
 		defer s.Close()
 		var clients []net.Conn
@@ -344,7 +345,7 @@ func TestConnectionLimit_SeveralListeners_MakeRoom(t *testing.T) {
 		defer network.Close()
 		busy := make(chan struct{})
 		s := httpapi.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-busy }), nil,
-			httpapi.NewConnLimit(1, slog.New(slog.DiscardHandler)))
+			admission.NewConnLimit(1, slog.New(slog.DiscardHandler)))
 		defer s.Close()
 		defer close(busy)
 		const listeners = 8
@@ -388,7 +389,7 @@ func (pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 func TestConnectionLimit_AnswerIsNotRead_MakesRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil,
-			httpapi.NewConnLimit(1, slog.New(slog.DiscardHandler)))
+			admission.NewConnLimit(1, slog.New(slog.DiscardHandler)))
 		l := make(pipes)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
@@ -425,7 +426,7 @@ func TestConnectionLimit_AnswerIsNotRead_MakesRoom(t *testing.T) {
 func TestConnectionLimit_CallersWithoutKey_MakeRoomFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ringOf(t, apitest.KeysFile)})
-		s := httpapi.NewServer(api.SocketHandler(), nil, httpapi.NewConnLimit(3, slog.New(slog.DiscardHandler)))
+		s := httpapi.NewServer(api.SocketHandler(), nil, admission.NewConnLimit(3, slog.New(slog.DiscardHandler)))
 		l := make(pipes)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()

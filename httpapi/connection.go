@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/sidelock/sidelock/httpapi/admission"
 )
 
 // A hold ends only when its client closes the connection. net/http reports that a connection ended,
@@ -201,4 +203,16 @@ func closedByClient(ctx context.Context, near bool) bool {
 // host it may come from a firewall, while the client continues to work.
 func closes(end error, near bool) bool {
 	return errors.Is(end, io.EOF) || near && (errors.Is(end, syscall.ECONNRESET) || errors.Is(end, syscall.EPIPE))
+}
+
+type connLimitKey struct{}
+
+// working tells the server's connection limit, if there is one, whether the sidecar is working for the caller.
+// While a response is being sent, it is only waiting for the client.
+func (q *call) working(active bool) {
+	ctx := q.r.Context()
+	if limit, ok := ctx.Value(connLimitKey{}).(*admission.ConnLimit); ok {
+		c, _ := ctx.Value(connectionKey{}).(net.Conn)
+		limit.SetActive(c, active)
+	}
 }

@@ -32,16 +32,16 @@ const (
 
 // readBody returns the whole body. A large one first takes room. A value keeps it until it is stored.
 func (q *call) readBody() ([]byte, *problem) {
-	most, room := int64(MaxBodyBytes), &q.api.bodies
+	most, room := int64(MaxBodyBytes), q.api.limits.Bodies
 	if q.route.is(large) {
-		most, room = MaxValueBody, &q.api.writes
+		most, room = MaxValueBody, q.api.limits.Writes
 	}
 	if size := q.r.ContentLength; size > maxKeptBody && size <= most || size < 0 {
 		if size < 0 {
 			size = most
 		}
 		giveUp := func() { _ = q.control().SetReadDeadline(time.Now()) }
-		arriving := room.reserve(q.r.Context(), int(max(size, MaxBodyBytes)), giveUp)
+		arriving := room.Reserve(q.r.Context(), int(max(size, MaxBodyBytes)), giveUp)
 		if arriving == nil {
 			q.gin.Writer.Header().Set("Connection", "close")
 			return nil, &problem{code: raftnode.Overloaded,
@@ -50,9 +50,9 @@ func (q *call) readBody() ([]byte, *problem) {
 		}
 		if q.route.is(large) {
 			q.room = arriving
-			defer arriving.arrived()
+			defer arriving.Pin()
 		} else {
-			defer arriving.leave()
+			defer arriving.Release()
 		}
 	}
 	return readAll(q.gin.Writer, q.r, most)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
@@ -28,14 +29,16 @@ func streamEvents(q *call) *problem {
 	if p != nil {
 		return p
 	}
-	if p := q.api.watches.open(q.caller, tooManyWatches); p != nil {
+	watch, p := q.acquireSlot(q.api.limits.Watches, tooManyWatches)
+	if p != nil {
 		return p
 	}
-	defer q.api.watches.leave(q.caller)
-	if p := q.api.streams.open(q.caller, ""); p != nil {
+	defer watch.Release()
+	slot, p := q.acquireSlot(q.api.limits.Streams, "")
+	if p != nil {
 		return p
 	}
-	defer q.api.streams.leave(q.caller)
+	defer slot.Release()
 	ctx, cancel := streamContext(q)
 	defer cancel()
 	f := events.Filter{Space: q.v.kind, Prefix: keys.Common(spans), Reaches: q.key.Reaches}
@@ -140,8 +143,8 @@ func (s *stream) state(ctx context.Context, d events.Delivery, f events.Filter) 
 }
 
 // sendCounted sends a frame that is already counted against MaxInFlight, and then stops counting it.
-func (s *stream) sendCounted(frame []byte, inFlight *transfer) error {
-	defer inFlight.leave()
+func (s *stream) sendCounted(frame []byte, inFlight *admission.Reservation) error {
+	defer inFlight.Release()
 	return s.q.flush(frame, StreamWrite)
 }
 
@@ -152,17 +155,14 @@ var errNoMemory = errors.New("no memory available for the state of an event stre
 // state. The frame is counted against MaxInFlight before another stream gets its turn. The caller
 // must pass both to sendCounted.
 func (s *stream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (
-	frame []byte, inFlight *transfer, more bool, err error) {
+	frame []byte, inFlight *admission.Reservation, more bool, err error) {
 	a := s.q.api
-	select {
-	case a.stateEncoder <- struct{}{}:
-		defer func() { <-a.stateEncoder }()
-	case <-ctx.Done():
+	done, err := a.limits.AwaitEncoder(ctx)
+	if err != nil {
+		return nil, nil, false, err
 	}
-	if ctx.Err() != nil {
-		return nil, nil, false, ctx.Err()
-	}
-	if !a.awaitMemory(ctx) {
+	defer done()
+	if !a.limits.AwaitMemory(ctx) {
 		if ctx.Err() == nil {
 			a.log.Warn("closing event stream because unsent responses exceed the memory budget",
 				"limit_bytes", MaxInFlight)

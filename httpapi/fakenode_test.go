@@ -12,6 +12,7 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -268,7 +269,7 @@ func serve(t testing.TB, c httpapi.Config) (addr string) {
 	return serveHandler(t, httpapi.New(c).Handler(), nil)
 }
 
-func serveHandler(t testing.TB, h http.Handler, limit *httpapi.ConnLimit) string {
+func serveHandler(t testing.TB, h http.Handler, limit *admission.ConnLimit) string {
 	t.Helper()
 	l, err := httpapi.Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {

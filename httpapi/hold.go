@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -22,10 +23,11 @@ func (k *kind) hold(q *call) *problem {
 	c := k.acquisition(q)
 	wait := q.holdWait()
 	q.v.wait = 0 // the timeouts below do not include the wait in the queue
-	if p := k.openStream(q); p != nil {
-		return p
+	slot, ok := k.openStream(q)
+	if !ok {
+		return &problem{code: api.SidecarFull}
 	}
-	defer q.api.streams.leave(q.caller)
+	defer slot.Release()
 	arrived := q.api.clock.Boot()
 	ctx, cancel := q.context()
 	defer cancel()
@@ -51,14 +53,14 @@ func (k *kind) hold(q *call) *problem {
 	return nil
 }
 
-// openStream counts the stream of a hold. A client that has lost its stream must resume before its
-// lease expires, so it may use the reserved streams.
-func (k *kind) openStream(q *call) *problem {
-	p := q.api.streams.open(q.caller, "")
-	if p == nil || !q.v.given.has(pLease) || !k.isHeld(q) {
-		return p
+// openStream takes a slot for the stream of a hold. A client that has lost its stream must resume before its
+// lease expires, so it may use the reserved slots.
+func (k *kind) openStream(q *call) (admission.Ticket, bool) {
+	slot, ok := q.api.limits.Streams.Acquire(q.caller)
+	if ok || !q.v.given.has(pLease) || !k.isHeld(q) {
+		return slot, ok
 	}
-	return q.api.streams.resume(q.caller)
+	return q.api.limits.Streams.AcquireReserved(q.caller)
 }
 
 // isHeld reports whether the lease of the request holds the name now.

@@ -21,12 +21,9 @@ const (
 	// MaxInFlight is the total size of large answers and large frames that clients are receiving.
 	// Above it the slowest client is disconnected.
 	MaxInFlight    = 16 << 20
-	expectedAnswer = 4 << 20         // room for an answer of unknown size, such as a list
-	MaxBodies      = 8 << 20         // total size of the large requests that are in memory
-	MaxWrites      = 8 << 20         // the same for values of locks, until they are stored
-	slowAfter      = 1 * time.Second // a client that sends a large request for longer may lose its room
-	roomWithin     = 2 * slowAfter   // for a large request or answer to get room, also that of a slow client
-	lookForRoom    = 10 * time.Millisecond
+	expectedAnswer = 4 << 20  // room for an answer of unknown size, such as a list
+	MaxBodies      = 8 << 20  // total size of the large requests that are in memory
+	MaxWrites      = 8 << 20  // the same for values of locks, until they are stored
 	MaxUnsent      = 32 << 10 // buffered by the kernel if the client's receive window is full
 	// MaxUnread is how much the kernel buffers of what a client sends ahead, such as further requests
 	// while one waits. The kernel may use twice as much memory.
@@ -35,25 +32,24 @@ const (
 	// RequestTimeout is the time for one call, in addition to the requested wait. It includes
 	// internal retries while there is no Raft leader.
 	RequestTimeout    = 5 * time.Second
-	RemoveTimeout     = 15 * time.Second       // to remove and perhaps replace a member
-	MaxConnections    = 2048                   // of clients, at one sidecar
-	MaxOpsConnections = 256                    // at --ops-addr
-	reservedShare     = 8                      // one in so many is for renewals, releases, probes
-	idleGrace         = 200 * time.Millisecond // a connection may be idle even if others need its place
-	waitReserved      = 1 * time.Second        // maximum wait on a reserved connection
-	MaxStreams        = 1000                   // open at one sidecar: holds and events
-	MaxWatches        = 500                    // open event streams and long polls
-	MaxRunningCalls   = 1024                   // calls of all pipelines that end by themselves
-	MaxWaitingCalls   = 2048                   // calls of all pipelines that wait in a queue
-	MaxHeldCalls      = 16384                  // locks that all pipelines hold
-	MaxRunning        = 512                    // calls of each kind of one pipeline that end by themselves
-	minRunning        = 16                     // renewals and releases of one pipeline, above MaxRunningCalls
-	maxLine           = 16 << 10               // of a pipeline, in bytes
-	linesAtOnce       = 16                     // that one pipeline begins before others have their turn
-	endsAtOnce        = 64                     // holds of a pipeline that end at the same time
-	leaveWithin       = 2 * time.Second        // for a pipeline to tell the group that it has left its holds
-	sameValidity      = 10                     // milliseconds by which holds in one group of an answer may differ
-	StreamWrite       = 5 * time.Second        // for a client to receive one frame
+	RemoveTimeout     = 15 * time.Second // to remove and perhaps replace a member
+	MaxConnections    = 2048             // of clients, at one sidecar
+	MaxOpsConnections = 256              // at --ops-addr
+	reservedShare     = 8                // one in so many is for renewals, releases, probes
+	waitReserved      = 1 * time.Second  // maximum wait on a reserved connection
+	MaxStreams        = 1000             // open at one sidecar: holds and events
+	MaxWatches        = 500              // open event streams and long polls
+	MaxRunningCalls   = 1024             // calls of all pipelines that end by themselves
+	MaxWaitingCalls   = 2048             // calls of all pipelines that wait in a queue
+	MaxHeldCalls      = 16384            // locks that all pipelines hold
+	MaxRunning        = 512              // calls of each kind of one pipeline that end by themselves
+	minRunning        = 16               // renewals and releases of one pipeline, above MaxRunningCalls
+	maxLine           = 16 << 10         // of a pipeline, in bytes
+	linesAtOnce       = 16               // that one pipeline begins before others have their turn
+	endsAtOnce        = 64               // holds of a pipeline that end at the same time
+	leaveWithin       = 2 * time.Second  // for a pipeline to tell the group that it has left its holds
+	sameValidity      = 10               // milliseconds by which holds in one group of an answer may differ
+	StreamWrite       = 5 * time.Second  // for a client to receive one frame
 	// StateWrite is the time for a client to receive a whole state, which stays in memory. Slower
 	// clients are disconnected.
 	StateWrite       = 30 * time.Second

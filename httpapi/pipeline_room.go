@@ -1,15 +1,18 @@
 package httpapi
 
-import "github.com/sidelock/sidelock/raftnode"
+import (
+	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/raftnode"
+)
 
 // A call of a pipeline counts in up to two limits: as running until its answer is written, and as
 // kept for as long as it waits for a lock or holds it.
 
-// tooManyRunning is the detail for a new lock above MaxRunning or API.running.
+// tooManyRunning is the detail for a new lock above MaxRunning or the Running limiter.
 const tooManyRunning = "nothing happened; too many calls for new locks are under way; " +
 	"await some answers before you send more"
 
-// tooManyKept is the detail for a call above API.waiting or API.held.
+// tooManyKept is the detail for a call above the Waiting limiter or the Held limiter.
 const tooManyKept = "this sidecar, or this caller's share of it, has no room for another lock that is " +
 	"waited for or held through a pipeline; nothing happened"
 
@@ -19,7 +22,8 @@ const tooManyKept = "this sidecar, or this caller's share of it, has no room for
 func (p *pipeline) enter(l *line) (refused *problem) {
 	l.kind = l.does.kind
 	limit, limitNew := MaxRunning, MaxRunning
-	if !p.q.api.running.enter(p.q.caller) {
+	ticket, withinLimit := p.q.api.limits.Running.Force(p.q.caller)
+	if !withinLimit {
 		limit, limitNew = minRunning, 1
 	}
 	p.mu.Lock()
@@ -32,7 +36,7 @@ func (p *pipeline) enter(l *line) (refused *problem) {
 		p.room.Wait()
 	}
 	p.running[l.kind]++
-	l.running = true
+	l.ticket = ticket
 	return refused
 }
 
@@ -41,28 +45,28 @@ func (p *pipeline) leave(lines []*line) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range lines {
-		if l.running {
-			l.running = false
+		if l.ticket.Limiter() != nil {
+			l.ticket.Release()
 			p.running[l.kind]--
-			p.q.api.running.leave(p.q.caller)
 		}
 	}
 	p.room.Signal()
 }
 
 // keep adds a call that may wait in a queue, or hold a lock. It counts in a limit.
-func (p *pipeline) keep(l *line, limit *limiter) *problem {
-	if refused := limit.open(p.q.caller, tooManyKept); refused != nil {
+func (p *pipeline) keep(l *line, limit *admission.Limiter) *problem {
+	ticket, refused := l.acquireSlot(limit, tooManyKept)
+	if refused != nil {
 		return p.refuse(refused)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.kept[l.v.id] != nil {
-		limit.leave(p.q.caller)
+		ticket.Release()
 		return invalid("id", "the call with this id still waits or holds its lock; give each call an id of its own")
 	}
 	p.kept[l.v.id] = l
-	l.kept = limit
+	l.kept = ticket
 	return nil
 }
 
@@ -70,10 +74,9 @@ func (p *pipeline) keep(l *line, limit *limiter) *problem {
 func (p *pipeline) countHeld(l *line) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if held := p.q.api.held; l.kept != held {
-		l.kept.leave(p.q.caller)
-		held.enter(p.q.caller) // even above the limit: it has the lock
-		l.kept = held
+	if held := p.q.api.limits.Held; l.kept.Limiter() != held {
+		l.kept.Release()
+		l.kept, _ = held.Force(p.q.caller) // even above the limit: it has the lock
 	}
 }
 
@@ -81,11 +84,10 @@ func (p *pipeline) countHeld(l *line) {
 func (p *pipeline) drop(l *line) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if l.kept == nil {
+	if l.kept.Limiter() == nil {
 		return
 	}
-	l.kept.leave(p.q.caller)
-	l.kept = nil
+	l.kept.Release()
 	delete(p.kept, l.v.id)
 	delete(p.renewed, l)
 	if p.holds[l.v.lease] == l {

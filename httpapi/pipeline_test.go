@@ -20,6 +20,7 @@ import (
 	"weak"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -571,7 +572,7 @@ func TestPipeline_SidecarStops_LeavesPlaceInQueue(t *testing.T) {
 // TestPipeline_TooManyConnections_StaysOpen: it is not idle, although its body has not ended.
 func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: newFakeNode()})
-	addr := serveHandler(t, api.Handler(), httpapi.NewConnLimit(2, slog.New(slog.DiscardHandler)))
+	addr := serveHandler(t, api.Handler(), admission.NewConnLimit(2, slog.New(slog.DiscardHandler)))
 	c := openPipeline(t, addr)
 	for range 4 {
 		other, err := net.Dial("tcp", addr)

@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -88,8 +89,8 @@ func (q *call) send(status int, contentType []string) {
 	q.working(false)
 	// Count the response before giving up the reservation under which it was built. Otherwise any
 	// number of responses could be in memory between the two steps.
-	defer q.countInFlight(q.out.b).leave()
-	q.room.leave()
+	defer q.countInFlight(q.out.b).Release()
+	q.room.Release()
 	w := q.gin.Writer
 	h := w.Header()
 	h["Content-Type"] = contentType
@@ -109,18 +110,18 @@ func (q *call) send(status int, contentType []string) {
 }
 
 // countInFlight counts a large response or frame against MaxInFlight, which may disconnect the slowest
-// clients. It returns nil for a small one. The caller must call leave on the result after the write.
-func (q *call) countInFlight(b []byte) *transfer {
+// clients. It returns nil for a small one. The caller must call Release on the result after the write.
+func (q *call) countInFlight(b []byte) *admission.Reservation {
 	if len(b) <= LargeAnswerBytes {
 		return nil
 	}
 	ctx := q.r.Context()
-	return q.api.answers.take(len(b), func() { disconnect(ctx) })
+	return q.api.limits.Responses.Charge(len(b), func() { disconnect(ctx) })
 }
 
 // write is like flush, and counts b against MaxInFlight while it is being sent.
 func (q *call) write(b []byte, within time.Duration) error {
-	defer q.countInFlight(b).leave()
+	defer q.countInFlight(b).Release()
 	return q.flush(b, within)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/metrics"
 )
 
@@ -25,7 +26,7 @@ import (
 func BenchmarkCycle(b *testing.B) {
 	meters := metrics.New(prometheus.NewRegistry(), nil, nil)
 	api := httpapi.New(httpapi.Config{Node: &quietNode{newFakeNode()}, Recorder: meters}).Handler()
-	limit := httpapi.NewConnLimit(100, slog.New(slog.DiscardHandler))
+	limit := admission.NewConnLimit(100, slog.New(slog.DiscardHandler))
 	b.Run("sidelock", func(b *testing.B) { cycles(b, serveHandler(b, api, limit)) })
 	empty := gin.New()
 	empty.Any("/v1/locks/:name", func(c *gin.Context) { c.Status(http.StatusOK) })

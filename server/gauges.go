@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
@@ -19,7 +20,7 @@ import (
 type gauges struct {
 	node     *raftnode.Node
 	api      *httpapi.API
-	clients  *httpapi.ConnLimit
+	clients  *admission.ConnLimit
 	most     int // connections of clients
 	cfg      config.Serve
 	expiries func() []mtls.Expiry

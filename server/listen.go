@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/server/config"
@@ -34,7 +35,7 @@ type frontend struct {
 // listen opens the API's addresses, its Unix socket, the admin socket and the ops address, and
 // serves them. It also serves events, for other sidecars. It returns the URL of the API. After an
 // error, the caller must shut down the servers that have started.
-func (f *frontend) listen(events net.Listener, clients *httpapi.ConnLimit, ops int) (url string, err error) {
+func (f *frontend) listen(events net.Listener, clients *admission.ConnLimit, ops int) (url string, err error) {
 	addresses, err := f.listenAPI()
 	f.serve(f.api.Handler(), clients, addresses...)
 	if err != nil {
@@ -60,13 +61,13 @@ func (f *frontend) listen(events net.Listener, clients *httpapi.ConnLimit, ops i
 			return "", fmt.Errorf("open the ops address: %w; choose another with --ops-addr", err)
 		}
 		f.log.Info("serving probes and metrics", "addr", l.Addr().String())
-		f.serve(f.api.OpsHandler(), httpapi.NewConnLimit(ops, f.log), l)
+		f.serve(f.api.OpsHandler(), admission.NewConnLimit(ops, f.log), l)
 	}
 	return urlOf(addresses[0].Addr(), f.cert != nil), nil
 }
 
 // serve serves listeners in the background. An error that is not a shutdown stops the sidecar.
-func (f *frontend) serve(h http.Handler, limit *httpapi.ConnLimit, listeners ...net.Listener) {
+func (f *frontend) serve(h http.Handler, limit *admission.ConnLimit, listeners ...net.Listener) {
 	s := httpapi.NewServer(h, f.log, limit)
 	f.servers = append(f.servers, s)
 	for _, l := range listeners {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/systemd"
@@ -75,7 +76,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	api := httpapi.New(httpapi.Config{Node: node, Recorder: meters, Logger: log, Audit: cfg.Audit, AllowHosts: cfg.AllowHost,
 		MetricsHandler: meters.Handler(), Keys: keys, Version: version.Get().Version, DataDir: dataDir,
 		Connections: files.Clients, WithoutConsul: cfg.WithoutConsul})
-	clients := httpapi.NewConnLimit(files.Clients, log)
+	clients := admission.NewConnLimit(files.Clients, log)
 	meters.Watch(gauges{node, api, clients, files.Clients, cfg, expiries}.read)
 	f := frontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stop: stop}
 	url, err := f.listen(node.EventListener(), clients, files.Ops)

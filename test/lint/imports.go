@@ -29,6 +29,7 @@ var directions = []direction{
 		"client/...", "api", "internal/..."}},
 	{"server/...", []string{"server/...", "httpapi/...", "raftnode", "raftnode/locks", "lease", "metrics", "internal/..."}},
 	{"httpapi/keys", []string{"internal/peer/mtls", "lease"}},
+	{"httpapi/admission", []string{"httpapi/keys"}},
 	{"httpapi/consul", []string{"httpapi/keys", "api", "raftnode", "raftnode/locks", "lease"}},
 	{"httpapi/...", []string{"httpapi/...", "api", "raftnode", "raftnode/locks", "raftnode/events", "lease",
 		"internal/reload"}},

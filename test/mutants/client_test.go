@@ -20,7 +20,7 @@ var clientBugs = []mutant{
 	{"hold stream: a pause of the sidecar prolongs a line", "httpapi/hold.go", "l.At, l.ValidFor = new(millis(h.at)),", "l.At, l.ValidFor = new(millis(h.q.api.clock.Boot()-h.arrived)),", "./httpapi", "TestHoldStream_SidecarPaused"},
 	{"client: an outage outlasts the release of a lost lease", "client/limits.go", "longestOutage = time.Hour ", "longestOutage = releaseWithin ", "./client", "TestRelease_Outage"},
 	{"client: a remote sidecar notices who gives up", "client/hold_end.go", "h.c.remote || h.request", "h.request", "./client", "TestGiveUp_"},
-	{"elector: any number of connections", "cli/elector.go", "httpapi.NewConnLimit(httpapi.MaxOpsConnections, log)", "nil", "./cli", "TestElector_ManyIdle"},
+	{"elector: any number of connections", "cli/elector.go", "admission.NewConnLimit(httpapi.MaxOpsConnections, log)", "(*admission.ConnLimit)(nil)", "./cli", "TestElector_ManyIdle"},
 	{"run: only the first reason of an outage is told", "cli/output.go", "failureKind{errorCode(err), !dialFailed(err)}", "failureKind{}", "./cli", "TestMessages_"},
 	{"api: JSON without its header is a strange form", "httpapi/decode.go", "[]byte(\"{\")", "[]byte(\"[\")", "./httpapi", "TestDecode_JSONAsForm"},
 	{"run: a round is that of the next time", "cli/schedule.go", "last.Format(\"2006-01-02T15:04\")", "next.Format(\"2006-01-02T15:04\")", "./cli", "TestSchedule_"},

@@ -50,7 +50,7 @@ var holdBugs = []mutant{
 	{"a candidate that is being withdrawn leads", "raftnode/locks/start.go", "s.beforeSubmit(&sub.command, s.cfg.Boot())}", "func() {}}", "./raftnode/locks", "Leads_CandidateDisconnects"},
 	{"pipeline: new locks delay those that are held", "client/pipe.go", "urgency(u) == atOnce || p.running < maxRunning", "true", "./client", "ManyCallsUnanswered"},
 	{"pipeline: any answer of a sidecar that starts means that it has none", "client/pipe_run.go", "return resp.StatusCode == http.StatusOK", "return true", "./client", "SidecarSlowAfter"},
-	{"hold: streams without bound", "httpapi/api.go", "newLimiter(MaxStreams - MaxStreams/reservedShare)", "newLimiter(2 * MaxStreams)", "./httpapi", "Bounded"},
+	{"hold: streams without bound", "httpapi/api.go", "MaxStreams - MaxStreams/reservedShare,", "2 * MaxStreams,", "./httpapi", "Bounded"},
 
 	{"events: resumed one too early", "raftnode/events/feed.go", "return after.Before(f.kept[i].id)", "return !f.kept[i].id.Before(after)", "./raftnode/events", "Feed|Subscription"},
 	{"events: resumed one too late", "raftnode/events/feed.go", "	return cursor{f.epoch, f.first + uint64(i)}, true\n", "	return cursor{f.epoch, min(f.first+uint64(i)+1, f.next())}, true\n", "./raftnode/events", "Feed|Subscription"},

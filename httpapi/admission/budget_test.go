@@ -1,0 +1,85 @@
+package admission
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func newTestBudget() *Budget { return NewBudget(10, slog.New(slog.DiscardHandler)) }
+
+// The durations are exact in fake time, so polling would show.
+func TestBudget_Reserve_WakesWhenMemoryIsFree(t *testing.T) {
+	for name, c := range map[string]struct {
+		occupy func(*testing.T, *Budget)
+		after  time.Duration
+		ok     bool
+	}{
+		"released": {func(t *testing.T, b *Budget) {
+			time.AfterFunc(123*time.Microsecond, b.Reserve(t.Context(), 10, nil).Release)
+		}, 123 * time.Microsecond, true},
+		"slow client": {func(t *testing.T, b *Budget) {
+			var r *Reservation
+			r = b.Reserve(t.Context(), 10, func() { go r.Release() })
+			time.Sleep(time.Millisecond)
+		}, SlowClientTimeout - time.Millisecond, true},
+		"slow client that arrives later": {func(t *testing.T, b *Budget) {
+			time.AfterFunc(2*time.Millisecond, b.Reserve(t.Context(), 6, nil).Release)
+			time.AfterFunc(time.Millisecond, func() {
+				var r *Reservation
+				r = b.Reserve(t.Context(), 4, func() { go r.Release() })
+			})
+		}, SlowClientTimeout + time.Millisecond, true},
+		"pinned": {func(t *testing.T, b *Budget) {
+			b.Reserve(t.Context(), 10, func() { t.Error("a pinned reservation was evicted") }).Pin()
+		}, ReserveTimeout, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newTestBudget()
+				c.occupy(t, b)
+				began := time.Now()
+				if r := b.Reserve(t.Context(), 10, nil); (r != nil) != c.ok || time.Since(began) != c.after {
+					t.Errorf("reserved %v after %v, want %v after %v", r != nil, time.Since(began), c.ok, c.after)
+				}
+			})
+		})
+	}
+}
+
+func TestBudget_ManyWaiters_AreServedInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newTestBudget()
+		first := b.Reserve(t.Context(), 10, nil)
+		var served []int
+		var waiters sync.WaitGroup
+		for i := range 50 {
+			waiters.Go(func() {
+				if r := b.Reserve(t.Context(), 10, nil); r != nil {
+					served = append(served, i)
+					r.Release()
+				}
+			})
+			synctest.Wait()
+		}
+		first.Release()
+		waiters.Wait()
+		if len(served) != 50 || !slices.IsSorted(served) {
+			t.Errorf("served %v", served)
+		}
+	})
+}
+
+func TestBudget_ChargeAboveLimit_EvictsOldestOnly(t *testing.T) {
+	b := newTestBudget()
+	var evicted []int
+	for i := range 4 {
+		b.Charge(4, func() { evicted = append(evicted, i) })
+	}
+	if !slices.Equal(evicted, []int{0, 1}) {
+		t.Errorf("evicted %v", evicted)
+	}
+}
