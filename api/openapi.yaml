@@ -2228,6 +2228,7 @@ components:
       properties:
         value: {type: string, description: 'Text of up to 32 KiB. Give this or `value_base64`.'}
         value_base64: {type: string, contentEncoding: base64, description: Any bytes.}
+        flags: {type: string, pattern: '^[0-9]+$', default: '0', description: 'The number that Consul''s API returns as `Flags`. It is a string because it can exceed 2^53.'}
         token: {$ref: '#/components/schemas/Token', description: 'Only while the grant with this fencing token holds the lock.'}
         version: {$ref: '#/components/schemas/Version', description: 'Only if the value has this version; 0: only if there is none. With `token`, after a deletion during that grant, it must be the version of the deletion.'}
     DeleteValue:
@@ -2248,6 +2249,8 @@ components:
         size: {type: integer, minimum: 0, description: In bytes.}
         written_at: {type: string, format: date-time, pattern: 'Z$'}
         holders: {type: array, items: {$ref: '#/components/schemas/Holder'}, description: Of the lock.}
+        flags: {type: string, pattern: '^[0-9]+$', description: 'The `Flags` of Consul''s API. Omitted if 0.'}
+        ephemeral: {type: boolean, description: 'The value is deleted when the current grant ends. Only Consul sessions write such values.'}
     ValueList:
       type: object
       required: [values, next]

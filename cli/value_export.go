@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
@@ -16,14 +17,17 @@ import (
 // exportCommand is `sidelock value export`.
 type exportCommand struct{ valuesFlags }
 
-// Run prints what `sidelock value list --output json` prints.
+// Run prints the values in the format of `sidelock value list --output json`. It omits ephemeral ones, which would
+// become permanent without their sessions.
 func (e *exportCommand) Run(ctx context.Context, c *call) error {
 	all, err := e.read(ctx, c)
 	if err == nil {
-		c.out.json(api.ValueList{Values: all})
+		c.out.json(api.ValueList{Values: slices.DeleteFunc(all, isEphemeral)})
 	}
 	return err
 }
+
+func isEphemeral(v api.Value) bool { return v.Ephemeral }
 
 const importHelp = `Write the values of an export, which come from the standard input:
 
@@ -66,7 +70,7 @@ func (i *importCommand) Run(ctx context.Context, c *call) error {
 		return err
 	}
 	written := 0
-	for _, v := range export.Values {
+	for _, v := range slices.DeleteFunc(export.Values, isEphemeral) { // the input may come from `value list`
 		wrote, err := i.write(ctx, cl, &v)
 		switch {
 		case errors.Is(err, client.ErrOutcomeUnknown):
@@ -94,13 +98,13 @@ func (i *importCommand) write(ctx context.Context, cl *admin.Admin, v *api.Value
 			return false, err
 		}
 		now := orZero(here)
-		if here != nil && string(now.Data()) == string(v.Data()) {
+		if here != nil && string(now.Data()) == string(v.Data()) && now.Flags == v.Flags {
 			return true, nil // as after an import that was interrupted
 		}
 		if here != nil && !now.WrittenAt.Before(v.WrittenAt) && !i.Overwrite {
 			return false, nil
 		}
-		_, err = cl.PutValue(ctx, v.Name, v.Data(), admin.Condition{Version: &now.Version})
+		_, err = cl.RestoreValue(ctx, v, admin.Condition{Version: &now.Version})
 		if errorCode(err) != api.ValueChanged {
 			return err == nil, err
 		}

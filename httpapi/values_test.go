@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"context"
+	"io"
 	"reflect"
 	"strings"
 	"testing"
@@ -157,4 +158,22 @@ func testManyValues(t *testing.T, path, parameter string, refusal int) {
 			t.Errorf("%s: answers by status: %v", path, got)
 		}
 	})
+}
+
+func TestValue_ConsulFlags_SurviveJSON(t *testing.T) {
+	const flags = 0xe0f69a2baa414de0
+	node := newFakeNode()
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		stored := &lease.StoredValue{Version: 1, Flags: flags, Ends: true}
+		return lease.Answer{Info: &lease.Info{Name: "a", Stored: stored}}, locks.ReadInfo{}, nil
+	}
+	h := httpapi.New(httpapi.Config{Node: node}).Handler()
+	body, _ := io.ReadAll(ask(t, h, formRequest("GET", "/v1/values/a", "")).Body)
+	if !strings.Contains(string(body), `"flags":"16210313421097356768","ephemeral":true`) {
+		t.Errorf("got %s", body)
+	}
+	ask(t, h, formRequest("PUT", "/v1/values/a", "value=x&flags=16210313421097356768"))
+	if got := node.last(t).Write.Flags; got != flags {
+		t.Errorf("wrote flags %#x", got)
+	}
 }

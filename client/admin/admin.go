@@ -235,7 +235,20 @@ func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 // An error that matches [client.ErrOutcomeUnknown] means that the value may have been written, even if
 // it also reports a failed condition. See [client.Client.Call] for the conditions that allow a retry.
 func (a *Admin) PutValue(ctx context.Context, name string, data []byte, only Condition) (uint64, error) {
+	return a.putValue(ctx, name, data, only.parameters())
+}
+
+// RestoreValue is like [Admin.PutValue] for a value that was read earlier, possibly from another cluster. It also
+// writes the value's Consul flags.
+func (a *Admin) RestoreValue(ctx context.Context, v *api.Value, only Condition) (uint64, error) {
 	p := only.parameters()
+	if v.Flags != "" {
+		p.Set("flags", v.Flags)
+	}
+	return a.putValue(ctx, v.Name, v.Data(), p)
+}
+
+func (a *Admin) putValue(ctx context.Context, name string, data []byte, p url.Values) (uint64, error) {
 	p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
 	stored, err := changeValue[api.ValueStored](ctx, a, http.MethodPut, name, p)
 	if err != nil {

@@ -74,4 +74,6 @@ var holdBugs = []mutant{
 	{"a waiting renewal lets the lease run out", "raftnode/locks/query.go", "	s.renewer.add(l)\n", "", "./raftnode", "WaitingRenewal"},
 	{"run: systemd's variables name sidelock", "cli/child.go", `name+"="+strconv`, `name+"!"+strconv`, "./cli", "TestRun_UnderSystemd_"},
 	{"run: a watchdog ends a waiting candidate", "cli/hold.go", "	during.Go(func() { feedWatchdog(ctx, h.c.env) })\n", "", "./cli", "TestRun_WaitingUnderSystemd_"},
+	{"resume: confirms names that the lease does not hold", "lease/leases.go",
+		" || !s.hasOnly(&r, append([]string{k.Name}, k.More...))", "", "./lease", "TestResume_OtherNames"},
 }

@@ -3,7 +3,8 @@ package mutants
 import "slices"
 
 // table lists the seeded bugs, in the words of what they break.
-var table = slices.Concat(stateBugs, nodeBugs, guardBugs, holdBugs, withdrawBugs, newerBugs, wallBugs, memberBugs, careBugs, agentBugs, roleBugs, foundingBugs, clientBugs, consulBugs, healthBugs, saveBugs)
+var table = slices.Concat(stateBugs, nodeBugs, guardBugs, holdBugs, withdrawBugs, newerBugs, wallBugs, memberBugs, careBugs, agentBugs, roleBugs, foundingBugs, clientBugs, consulBugs, healthBugs, saveBugs,
+	replayBugs)
 
 // In the replicated state machine.
 var stateBugs = []mutant{

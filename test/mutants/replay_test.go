@@ -1,0 +1,27 @@
+package mutants
+
+// Bugs in log replay, and in cluster time while no lease exists.
+var replayBugs = []mutant{
+	{"replay: ready before the log is applied", "raftnode/status.go",
+		" && n.replica.HasAppliedLog()", "", "./raftnode", "TestReplay_Restarted"},
+	{"replay: queued entries count as applied", "raftnode/internal/replica/member.go",
+		"return m.gaps.skip(m.machine.Applied(), queued)", "return queued", "./raftnode", "TestReplay_Restarted"},
+	{"replay: a replaying voter is healthy", "raftnode/internal/membership/health.go",
+		"r.maxLag(), p.Conn.Log.Replaying:", "r.maxLag():", "./raftnode", "TestReplay_Restarted"},
+	{"replay: a slow state machine is healthy", "raftnode/internal/membership/health.go",
+		" && log.Applied >= end.applied", "", "./raftnode", "TestHealth_StateMachineLags"},
+	{"replay: a replaying voter campaigns first", "raftnode/internal/replica/campaign.go",
+		"if !yields &&", "if (!yields || true) &&", "./raftnode", "TestReplay_LeaderEnds"},
+	{"replay: a replaying voter keeps its precedence", "raftnode/internal/replica/campaign.go",
+		"gone) >= passed {", "gone) >= 0 {", "./raftnode", "TestReplay_LeaderEnds"},
+	{"replay: a replaying leader does not hand over", "raftnode/internal/replica/replay.go",
+		"\t\t\t\tr.HandOver(ctx)\n", "", "./raftnode", "TestReplay_ReplayingVoterElected"},
+	{"replay: no snapshot is due by commands", "raftnode/internal/replica/retention.go",
+		" || r.commands >= snapshotCommands", "", "./raftnode/internal/replica", "TestRetention_"},
+	{"idle time: cluster time never catches up", "raftnode/internal/replica/leadership.go",
+		"\t\tl.stamps.catchUp()\n", "", "./raftnode", "TestClusterTime_LeaderClockLeaps"},
+	{"idle time: cluster time leaps over leases", "raftnode/internal/replica/leadership.go",
+		"!leases && len(l.inFlight) == 1", "leases || len(l.inFlight) == 1", "./raftnode", "TestClusterTime_LeaderClockLeaps"},
+	{"idle time: no entry expires tombstones", "raftnode/internal/replica/leadership.go",
+		"if cleanup <= l.sealed {", "if true {", "./raftnode", "TestIdleCluster_Full"},
+}
