@@ -95,24 +95,27 @@ func (e *auditEntry) record(out *locks.Outcome, err error) {
 		c.Op == lease.OpRenew && (err != nil || out.Token == e.known) {
 		return
 	}
-	write := func(event string, p *lease.Place, attrs ...any) {
+	write := func(event string, space lease.Space, name, owner string, token lease.Token, attrs ...any) {
 		log := e.log
 		if err != nil {
 			log, event = log.With("perhaps", event), string(raftnode.OutcomeUnknown)
 		}
-		log.With(kindOf(p.Space).name, p.Name, "owner", cmp.Or(out.Owner, c.Owner), "token",
-			uint64(cmp.Or(out.Token, p.Token))).Info(event, attrs...)
+		log.With(kindOf(space).name, name, "owner", owner, "token", uint64(token)).Info(event, attrs...)
 	}
+	owner := cmp.Or(out.Owner, c.Owner)
 	for i := range e.places {
 		if p := &e.places[i]; p.Standing != lease.Waiting && c.Op != lease.OpStore {
-			write(audited[c.Op], p, "why", c.Why)
+			write(audited[c.Op], p.Space, p.Name, owner, cmp.Or(out.Token, p.Token), "why", c.Why)
 		}
 	}
 	switch {
 	case c.Write != nil:
-		write(audited[lease.OpStore], &e.places[0], "version", uint64(out.Version))
-	case c.Op == lease.OpStore, c.DeleteValue:
-		write("value_deleted", &e.places[0])
+		write(audited[lease.OpStore], c.Space, c.Name, owner, cmp.Or(out.Token, c.Token), "version", uint64(out.Version))
+	case err == nil && !out.Deleted:
+	case c.Op == lease.OpStore:
+		write("value_deleted", c.Space, c.Name, "", c.Token)
+	case c.DeleteValue: // the caller is not the holder
+		write("value_deleted", c.Space, c.Name, "", 0)
 	}
 }
 

@@ -89,3 +89,18 @@ func TestAudit_Write_RecordsWriterTokenAndVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestAudit_DeleteOfMissingValue_IsNotRecorded(t *testing.T) {
+	for deleted, want := range map[bool]string{false: "", true: "value_deleted "} {
+		node, log := newFakeNode(), &safeBuffer{}
+		node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
+			return locks.Outcome{Result: lease.Result{Deleted: deleted}}, nil
+		}
+		h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile),
+			Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
+		ask(t, h, withKey(formRequest("DELETE", "/v1/values/team-a", ""), apitest.TeamKey))
+		if got := auditEvents(t, log, "team"); got != want {
+			t.Errorf("deleted %v: recorded %q", deleted, got)
+		}
+	}
+}

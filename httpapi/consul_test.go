@@ -43,16 +43,16 @@ func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Clock: new(handClock)}).Handler()
 	const entry = `{"LockIndex":17,"Key":"app/lock","Flags":0,"Value":"bWU=","Session":"` + consulSession +
-		`","CreateIndex":700,"ModifyIndex":900}`
+		`","CreateIndex":1400,"ModifyIndex":1800}`
 	for path, want := range map[string]string{
 		"app/lock":     "[" + entry + "]\n",
 		"app/lock?raw": "me",
 		"app?keys":     `["app/lock","app/next"]` + "\n",
-		"app/?recurse": "[" + entry + `,{"LockIndex":0,"Key":"app/next","Flags":0,"Value":"bWU=","CreateIndex":700,"ModifyIndex":800}]` + "\n",
+		"app/?recurse": "[" + entry + `,{"LockIndex":0,"Key":"app/next","Flags":0,"Value":"bWU=","CreateIndex":1400,"ModifyIndex":1600}]` + "\n",
 	} {
 		resp := ask(t, h, formRequest("GET", "/v1/kv/"+path, ""))
 		body, _ := io.ReadAll(resp.Body)
-		if resp.StatusCode != http.StatusOK || resp.Header.Get("X-Consul-Index") != "900" || string(body) != want {
+		if resp.StatusCode != http.StatusOK || resp.Header.Get("X-Consul-Index") != "1800" || string(body) != want {
 			t.Errorf("%s: status %d, header %v, %s", path, resp.StatusCode, resp.Header, body)
 		}
 	}

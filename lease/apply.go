@@ -38,11 +38,13 @@ func (s *State) advance(now Time) {
 		if !ok || d.at > s.clock {
 			break
 		}
-		if d.lease != "" {
-			r, _ := s.leases.Get(d.lease)
-			s.endLease(r, Expired, "")
-		} else {
+		switch r, _ := s.leases.Get(d.lease); {
+		case d.lease == "":
 			s.endPlace(d.place)
+		case d.place == lockDelayMarker:
+			s.beginLockDelay(&r)
+		default:
+			s.endLease(r, Expired, "")
 		}
 	}
 	s.settle()

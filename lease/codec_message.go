@@ -113,6 +113,7 @@ func (c *codec) command(m *Command) {
 	flag(&m.Force)
 	flag(&m.DeleteValue)
 	flag(&m.Reclaim)
+	value(m.LockDelay != 0, func() { signed(c, &m.LockDelay) })
 	value(m.Nonce != 0, func() { number(c, &m.Nonce) })
 	value(m.MinToken != 0, func() { number(c, &m.MinToken) })
 	value(m.Salt != 0, func() { number(c, &m.Salt) })
@@ -130,7 +131,6 @@ func (c *codec) write(w *Write) {
 	text(c, &w.Data)
 	number(c, &w.Flags)
 	c.flag(&w.Ends)
-	signed(c, &w.LockDelay)
 	c.added()
 }
 
@@ -225,7 +225,7 @@ func (c *codec) result(r *Result) {
 	signed(c, &r.MinTTL)
 	number(c, &r.NameIndex)
 	number(c, &r.Version)
-	number(c, &r.CreateIndex)
+	c.flag(&r.Deleted)
 	signed(c, &r.FreeIn)
 	number(c, &r.Session)
 	optional(c, &r.Settings, c.settings)

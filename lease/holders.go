@@ -23,6 +23,16 @@ func (t *tables) holdersOf(k nameKey, n *name) iter.Seq[uint64] {
 	}
 }
 
+// hasCurrentGrant reports whether the name n has a holder whose grant has not ended.
+func (t *tables) hasCurrentGrant(k nameKey, n *name) bool {
+	for id := range t.holdersOf(k, n) {
+		if p, _ := t.places.Get(id); p.ended == NotEnded {
+			return true
+		}
+	}
+	return false
+}
+
 // holderWith returns the holder's place whose grant has a token, or the zero value. Later places have
 // greater tokens.
 func (t *tables) holderWith(k nameKey, token Token) place {

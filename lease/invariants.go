@@ -105,6 +105,7 @@ func (c *checker) lease(r *record) {
 	c.name, c.id = r.owner, 0
 	c.require(r.ttl > 0 && r.ttl <= MaxTTL && r.renewed <= s.clock && r.deadline > s.clock &&
 		r.deadline <= s.clock.Add(r.ttl), "a lease ends at an impossible time")
+	c.require(r.lockDelay == 0 || r.explicit && r.lockDelay > 0 && r.lockDelay < r.ttl, "a lease has an impossible lock delay")
 	c.require(r.explicit || r.places != "", "an implicit lease has no place")
 	together, linked := !r.explicit && r.places.len() > 1, true
 	var first, last place
@@ -155,6 +156,7 @@ func (c *checker) names(k nameKey, n *name) {
 // derived compares what snapshots omit with what a restored state would have.
 func (c *checker) derived() {
 	b, s := newBuilder(), c.s
+	b.s.clock = s.clock
 	for r := range s.leases.Scan {
 		b.lease(&r)
 	}

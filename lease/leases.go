@@ -30,7 +30,8 @@ func (s *commands) createLease(c *Command) Result {
 		if refused := s.mayCreate(c, &r); refused.Code != OK {
 			return refused
 		}
-		r = record{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, account: c.Account}
+		r = record{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, account: c.Account,
+			lockDelay: c.LockDelay}
 		if refused, full := s.full(c, true, r.bytes()); full {
 			return refused
 		}
@@ -70,6 +71,9 @@ func (s *commands) renewLease(c *Command) Result {
 // renewAll renews a lease until d from now and returns all its places. By that, its caller is told of
 // all grants that do not count as waiting.
 func (s *commands) renewAll(r *record, d time.Duration) Result {
+	if s.inLockDelay(r) { // its ephemeral values are gone
+		return s.over(&end{reason: Expired, at: r.lockDelayStart().at})
+	}
 	for id := range r.places.all() {
 		if p := s.placeHead(id); p.token > 0 && !p.told && p.until == 0 {
 			p, _ = s.places.Get(id)

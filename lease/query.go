@@ -243,7 +243,7 @@ func (s *view) shown(places iter.Seq[uint64], most int) (list []Holder) {
 }
 
 func (s *view) shownHolder(p *place) Holder {
-	h := Holder{Owner: p.owner, Token: p.token, Limit: p.limit, GrantedWall: p.wall, GrantIndex: p.index, Via: p.via,
+	h := Holder{Owner: p.owner, Token: p.token, Limit: p.limit, GrantedWall: p.wall, GrantIndex: p.grantIndex, Via: p.via,
 		Value: p.value, Metadata: p.metadata, Ended: p.ended}
 	if p.token == 0 {
 		h.Waiting = s.elapsed(p.queued)

@@ -84,6 +84,7 @@ func (s *commands) forceRelease(c *Command) Result {
 	if c.IfIndex != nil && *c.IfIndex != s.IndexOf(c.Space, c.Name) {
 		return Result{Code: ValueChanged, Param: "index"}
 	}
+	_, hadValue := s.stored.rows.Get(c.Name)
 	until := p.until
 	if p.ended == NotEnded {
 		r, _ := s.leases.Get(p.lease)
@@ -91,13 +92,14 @@ func (s *commands) forceRelease(c *Command) Result {
 		s.leave(r, p, Forced, c.Why)
 	}
 	if _, found := s.stored.rows.Get(c.Name); found && c.DeleteValue {
-		s.deleteValue(&p)
+		s.deleteValue(&place{name: c.Name, via: s.nodeOf(c.Session)})
 	}
 	if c.Immediate {
 		until = 0
 		s.freeWith(&p)
 	}
-	return Result{Owner: p.owner, Token: p.token, FreeIn: max(0, until.Sub(s.clock))}
+	return Result{Owner: p.owner, Token: p.token, FreeIn: max(0, until.Sub(s.clock)),
+		Deleted: hadValue && c.DeleteValue}
 }
 
 // reclaim frees a lock that is closed only to protect the command's own lease, so that the lease can

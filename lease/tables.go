@@ -300,7 +300,7 @@ func (s *records) dropPlace(p place) {
 // dropLease removes a lease that has no places any more, as if it had never been made.
 func (s *records) dropLease(r *record) {
 	s.leases.Delete(r.id)
-	s.deadlines.Delete(deadline{at: r.deadline, lease: r.id})
+	s.clearDeadlines(r)
 	s.used.bytes -= r.bytes()
 	s.accounts.add(r.account, -1)
 }
@@ -334,7 +334,7 @@ func (s *records) forget() {
 // prolong renews a lease until d from now. The new deadline may be earlier than the old one only
 // for a waiting lease, whose deadline was never reported.
 func (s *records) prolong(r *record, d time.Duration) {
-	s.deadlines.Delete(deadline{at: r.deadline, lease: r.id})
+	s.clearDeadlines(r)
 	s.start(r, d)
 }
 
@@ -343,6 +343,9 @@ func (s *records) start(r *record, d time.Duration) {
 	r.deadline, r.renewed = s.clock.Add(d), s.clock
 	r.id = s.leases.Set(*r)
 	s.deadlines.Set(deadline{at: r.deadline, lease: r.id})
+	if r.lockDelay > 0 {
+		s.deadlines.Set(r.lockDelayStart())
+	}
 }
 
 // setName stores a name after a change of its holders, queue or value. A name that is not in use

@@ -284,8 +284,19 @@ func (w *twin) drop(p *twinPlace) {
 // endValue deletes the value that ends with the grant of p.
 func (w *twin) endValue(p *twinPlace) {
 	if v := w.values[p.at.name]; v.ends != 0 && v.ends == p.token {
-		delete(w.values, p.at.name)
+		w.deleteValue(p.at.name)
 	}
+}
+
+// deleteValue returns the version of the deletion, which it gets only if somebody could write with a token.
+func (w *twin) deleteValue(name string) Version {
+	delete(w.values, name)
+	if !slices.ContainsFunc(w.places, func(p *twinPlace) bool { return p.at.name == name && p.token > 0 && p.ended == NotEnded }) {
+		return 0
+	}
+	w.token++
+	w.deleted[name] = Version(w.token)
+	return Version(w.token)
 }
 
 // vacate ends a place; a holder's may stay taken.
@@ -594,14 +605,10 @@ func (w *twin) store(c *Command) Result {
 	case c.IfVersion != nil && *c.IfVersion != v.version:
 		return Result{Code: ValueChanged, Version: v.version}
 	case c.Write == nil:
-		delete(w.values, c.Name)
-		taken := slices.ContainsFunc(w.places, func(p *twinPlace) bool { return p.at.name == c.Name && p.token > 0 })
-		if !taken || !found && c.Token == 0 {
+		if !found && c.Token == 0 {
 			return Result{}
 		}
-		w.token++
-		w.deleted[c.Name] = Version(w.token)
-		return Result{Version: Version(w.token)}
+		return Result{Version: w.deleteValue(c.Name)}
 	}
 	if !slices.ContainsFunc(w.places, func(p *twinPlace) bool { return p.token == v.ends && p.ended == NotEnded }) {
 		v.ends = 0
@@ -1038,7 +1045,11 @@ func (w *twin) force(c *Command, k nameKey) Result {
 			continue
 		}
 		if c.DeleteValue {
-			delete(w.values, c.Name)
+			defer func() {
+				if _, found := w.values[c.Name]; found {
+					w.deleteValue(c.Name)
+				}
+			}()
 		}
 		if p.until > 0 {
 			if c.Immediate {

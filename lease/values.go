@@ -3,7 +3,6 @@ package lease
 import (
 	"cmp"
 	"fmt"
-	"time"
 )
 
 // A lock can have a small value under its name. It stays when the lock is released, so the next holder
@@ -14,23 +13,19 @@ import (
 type Write struct {
 	Data  string // any bytes
 	Flags uint64 // of Consul's API, not interpreted
-	Ends  bool   // OpAcquire only: the value is deleted when the grant ends
-	// LockDelay applies with Ends. It is the final part of the lease, during which Consul's clients already
-	// see the session as expired. A value that somebody else writes then outlives the grant.
-	LockDelay time.Duration
+	Ends  bool   // OpAcquire only: the value is deleted when the grant ends, or the lease's lock delay begins
 }
 
 // stored is the value of a lock.
 type stored struct {
-	data      string
-	flags     uint64
-	version   Version // greater than that of each earlier write of any value, also after a recovery
-	index     uint64  // log index of the last write, or of a later change of the lock; see dropName
-	created   uint64  // see StoredValue.CreateIndex
-	wall      int64
-	ends      Token         // the grant with which the value ends; 0 if it persists
-	lockDelay time.Duration // see Write.LockDelay
-	account   string        // API key with a quota that wrote it, or ""
+	data        string
+	flags       uint64
+	version     Version // greater than that of each earlier write of any value, also after a recovery
+	index       uint64  // log index of the last write, or of a later change of the lock; see dropName
+	createIndex uint64  // see StoredValue.CreateIndex
+	wall        int64
+	ends        Token  // the grant with which the value ends; 0 if it persists
+	account     string // API key with a quota that wrote it, or ""
 }
 
 // storedOverhead is the size of a value without its name and data. Replicas must agree on it.
@@ -59,22 +54,20 @@ func (s *commands) store(c *Command) Result {
 		return rejected
 	}
 	if c.Write == nil {
-		if found {
-			s.deleteValue(&by)
-		} else if c.Token == 0 {
-			return Result{}
+		switch {
+		case found:
+			return Result{Version: s.deleteValue(&by), Deleted: true}
+		case c.Token != 0: // the holder's first write may still be in flight
+			return Result{Version: s.recordDeletion(c.Name)}
 		}
-		return Result{Version: s.recordDeletion(c.Name)}
+		return Result{}
 	}
-	var next stored
-	if s.isBound(c.Name, &before) {
-		next.ends, next.lockDelay = before.ends, before.lockDelay
-	}
+	next := stored{ends: before.ends}
 	if rejected := s.mayStore(c, next.ends != 0); rejected.Code != OK {
 		return rejected
 	}
 	s.write(c, &by, &next)
-	return Result{Version: next.version, CreateIndex: next.created}
+	return Result{Version: next.version}
 }
 
 // checkPreconditions compares IfIndex and IfVersion with the state. by is the writer's place, if the
@@ -90,44 +83,33 @@ func (s *view) checkPreconditions(c *Command, current *stored, by *place) Result
 	if c.IfVersion == nil {
 		return Result{}
 	}
-	mismatch := Result{Code: ValueChanged, Param: "version", Version: current.version}
-	if current.version == 0 && by.id != 0 {
-		if deleted := s.name(by.key()).deleted; deleted > Version(by.token) {
-			mismatch.Version, mismatch.Detail = deleted, DetailValueDeleted
+	version, detail := current.version, Detail(0)
+	if version == 0 && by.id != 0 {
+		if deletion := s.name(by.key()).deletionVersion; deletion > Version(by.token) {
+			version, detail = deletion, DetailValueDeleted
 		}
 	}
-	if *c.IfVersion != mismatch.Version {
-		return mismatch
+	if *c.IfVersion != version {
+		return Result{Code: ValueChanged, Param: "version", Version: version, Detail: detail}
 	}
 	return Result{}
 }
 
 // recordDeletion gives a deletion its own version, and stores that in the lock and the election of the
-// name if they have holders. It returns 0 if neither has: nobody can then write with an earlier token.
-//
-// A holder's deletion counts even if there was no value, because its first write may still be in flight.
+// name if they have a current grant. It returns 0 if neither has: nobody can then write with an earlier token.
 func (s *records) recordDeletion(name string) (version Version) {
 	for _, space := range []Space{Locks, Elections} {
-		if n := s.name(nameKey{space, name}); n.holders > 0 {
+		k := nameKey{space, name}
+		if n := s.name(k); s.hasCurrentGrant(k, &n) {
 			if version == 0 {
 				s.token++
 				version = Version(s.token)
 			}
-			n.deleted = version
+			n.deletionVersion = version
 			s.space(space).Set(name, n)
 		}
 	}
 	return version
-}
-
-// isBound reports whether a value ends with a grant whose lock delay has not begun.
-func (s *view) isBound(name string, v *stored) bool {
-	if v.ends == 0 {
-		return false
-	}
-	p := s.grantWith(name, v.ends)
-	r, _ := s.leases.Get(p.lease)
-	return r.deadline.Sub(s.clock) > v.lockDelay
 }
 
 // acquireAndStore acquires a lock, and then writes its value if the command has one.
@@ -142,7 +124,7 @@ func (s *commands) acquireAndStore(c *Command) Result {
 	if result.Code == OK {
 		by, next := s.grantWith(c.Name, result.Token), stored{}
 		if c.Write.Ends {
-			next.ends, next.lockDelay = result.Token, c.Write.LockDelay
+			next.ends = result.Token
 		}
 		s.write(c, &by, &next)
 		result.Version = next.version
@@ -194,9 +176,9 @@ func (s *commands) mayStore(c *Command, ends bool) Result {
 
 // write completes v from the command and stores it. by is the place of the writer.
 func (s *admission) write(c *Command, by *place, v *stored) {
-	if v.created = s.dropValue(c.Name).created; v.created == 0 {
+	if v.createIndex = s.dropValue(c.Name).createIndex; v.createIndex == 0 {
 		holder, _ := s.places.Get(s.tagged.first(nameKey{Locks, c.Name}))
-		v.created = cmp.Or(holder.index, s.index)
+		v.createIndex = cmp.Or(holder.grantIndex, s.index)
 	}
 	s.token++
 	v.data, v.flags, v.account = c.Write.Data, c.Write.Flags, c.Account
@@ -216,9 +198,11 @@ func (s *admission) endValue(p *place) {
 	}
 }
 
-func (s *admission) deleteValue(by *place) {
+// deleteValue deletes an existing value, and returns the result of recordDeletion.
+func (s *admission) deleteValue(by *place) Version {
 	s.valueEvent(EventValueDeleted, by) // has the version and the size of the value
 	s.dropValue(by.name)
+	return s.recordDeletion(by.name)
 }
 
 // valueEvent emits an event about the value of a lock. by is the place of the writer, or only has the
@@ -277,7 +261,7 @@ func (s *view) valueOf(k nameKey, withData bool) (*StoredValue, uint64) {
 		return nil, 0
 	}
 	shown := StoredValue{Size: len(v.data), Flags: v.flags, Version: v.version, Wall: v.wall,
-		CreateIndex: v.created, Ends: v.ends != 0}
+		CreateIndex: v.createIndex, Ends: v.ends != 0}
 	if withData {
 		shown.Data = v.data
 	}

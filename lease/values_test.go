@@ -334,3 +334,36 @@ func TestQueryNames_Tagged_PagesThroughValuesAndHolders(t *testing.T) {
 		t.Errorf("listed %v", got)
 	}
 }
+
+// The leader of the election with the same name outlives the grant whose end deletes the value.
+func TestStore_ValueEndsWithAnotherGrant_DelayedWriteIsRejected(t *testing.T) {
+	r := newRig(t)
+	first := store("job", "row 1", token(r.held(r.do(campaign("job", "leader"))).Token), version(0))
+	r.want(r.do(first), OK)
+	r.held(r.do(acquire("job", "a", writes("ephemeral", true))))
+	r.do(release("job", "a"))
+	r.want(r.do(first), ValueChanged)
+}
+
+func TestLockDelay_Begins_DeletesEphemeralValuesAndKeepsLocksClosed(t *testing.T) {
+	r := newRig(t)
+	r.want(r.do(create("s", func(c *Command) { c.LockDelay = 15 * time.Second })), InvalidTTL)
+	r.want(r.do(create("s", func(c *Command) { c.LockDelay = 5 * time.Second })), OK)
+	r.together(acquire("alive", "s", writes("yes", true)), acquire("config", "s", writes("kept", false)))
+	r.pass(9 * time.Second)
+	r.want(r.do(onLease(OpRenewLease, "s")), OK)
+	r.pass(10*time.Second - 1)
+	r.wantValue("alive", "yes")
+	if next, _ := r.s.NextDeadline(); next != r.now+1 {
+		t.Errorf("next deadline in %v", next.Sub(r.now))
+	}
+	r.pass(1)
+	r.wantValue("alive")
+	r.wantValue("config", "kept")
+	r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded)
+	r.want(r.do(acquire("alive", "next")), LockHeld)
+	r.want(r.do(store("alive", "by another")), OK)
+	r.pass(5 * time.Second)
+	r.held(r.do(acquire("alive", "next")))
+	r.wantValue("alive", "by another")
+}

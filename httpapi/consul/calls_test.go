@@ -235,7 +235,7 @@ func TestGetSession_Index_WaitsForItsEnd(t *testing.T) {
 		"destroyed":         {"index=1&wait=8s", func(context.Context) error { return nil }, 4 * time.Second, false},
 		"expires":           {"index=1", nil, 10 * time.Second, false},
 		"ended before":      {"index=2&wait=5s", nil, 0, true},
-		"nobody can answer": {"index=1", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 10 * time.Second, false},
+		"nobody can answer": {"index=1", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 11 * time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := withSession()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/lease"
 )
 
 // ephemeralKeys is a session whose keys signal that its owner is alive. It has the default lock-delay.
@@ -135,8 +136,8 @@ func TestGetKey_SessionEnded_EphemeralValueIsGoneDuringLockDelay(t *testing.T) {
 	for name, end := range map[string]func(*group){
 		"destroyed": func(g *group) { g.destroy("S1") },
 		"expired": func(g *group) {
-			g.expect("GET", fmt.Sprintf("k?wait=1m&index=%d", g.indexOf("k")), "", "<nil>")
-			time.Sleep(time.Second)
+			time.Sleep(15 * time.Second)
+			g.expire()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -247,4 +248,64 @@ func TestCheckScope_OtherDatacenterOrNamespace_IsRejected(t *testing.T) {
 			t.Errorf("%q: %v", query, err)
 		}
 	}
+}
+
+// The sidecar shows a session as expired slightly before the cluster deletes its values. A write in between
+// must behave as if it came before the expiry.
+func TestKey_WriteAroundExpiry_IsConsistent(t *testing.T) {
+	withSessions(t, ephemeralKeys, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "alive")
+		time.Sleep(15*time.Second - 10*time.Millisecond)
+		g.expect("GET", "k", "", "k=alive@")
+		g.expect("PUT", "k?cas=0", "first", "false")
+		g.between = func() { time.Sleep(10 * time.Millisecond) }
+		g.expect("PUT", fmt.Sprintf("k?cas=%d", g.indexOf("k")), "still alive", "false")
+		g.expect("PUT", "k?cas=0", "first", "true")
+		g.expect("PUT", "k?cas=0", "second", "false")
+	})
+}
+
+func TestKey_ChangeAfterExpiry_HasNewIndex(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "")
+		time.Sleep(29 * time.Second)
+		g.ask("PUT", "k", "one")
+		seen := g.indexOf("k")
+		time.Sleep(time.Second)
+		write := lease.Command{Op: lease.OpStore, Name: "k", Write: &lease.Write{Data: "two"}}
+		write.Session, write.Seq = 1, 2
+		g.apply(write) // the very next entry, which also ends the lease
+		g.expect("PUT", fmt.Sprintf("k?cas=%d", seen), "stale", "false")
+		g.expect("GET", "k", "", "k=two@")
+	})
+}
+
+func TestPutKey_CreateWhileClosedLockIsFreed_Succeeds(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "")
+		g.destroy("S1")
+		g.between = func() { time.Sleep(30 * time.Second) }
+		g.expect("PUT", "k?cas=0", "new", "true")
+	})
+}
+
+// The session may have been renewed through another sidecar.
+func TestGetKey_QuorumLostJustBeforeExpiry_IsUnconfirmed(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		g.ask("PUT", "k?acquire=S1", "")
+		time.AfterFunc(14*time.Second, func() { g.mu.Lock(); g.away = true; g.mu.Unlock() })
+		g.expect("GET", fmt.Sprintf("k?wait=1m&index=%d", g.indexOf("k")), "", errUnconfirmed.Error())
+	})
+}
+
+func TestTransaction_ReplacedInSameEntry_ReturnsStaleIndex(t *testing.T) {
+	withSessions(t, plain, func(g *group) {
+		mine := lease.Command{Op: lease.OpStore, Name: "k", Write: &lease.Write{Data: "mine"}}
+		theirs := lease.Command{Op: lease.OpStore, Name: "k", Write: &lease.Write{Data: "theirs"}}
+		mine.Identity, theirs.Identity = lease.Identity{Session: 1, Seq: 2}, lease.Identity{Session: 1, Seq: 3}
+		result := g.apply(mine, theirs)
+		entry := g.call("PUT", "", "").writtenEntry("k", &result)
+		g.expect("PUT", fmt.Sprintf("k?cas=%d", entry.ModifyIndex), "unseen", "false")
+		g.expect("GET", "k", "", "k=theirs@")
+	})
 }

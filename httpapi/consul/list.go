@@ -15,9 +15,10 @@ import (
 
 // list has the keys that begin with a prefix.
 type list struct {
-	entries []KeyEntry // in order
-	size    int        // bytes of their values
-	index   uint64     // of the last change of any key
+	entries  []KeyEntry // in order
+	size     int        // bytes of their values
+	index    uint64     // of the last change of any key, see [Index]
+	logIndex uint64     // of that change
 	content
 	until time.Duration // by the boot clock: when the first of their sessions expires for its client; 0: none
 }
@@ -110,7 +111,7 @@ func (c *Call) awaitChange(prefix string, l *list, end time.Duration) error {
 	defer cancel()
 	ask := aboutKeys(prefix)
 	ask.Limit = 1 // the answer is not used
-	_, _, err := c.QueryChange(ctx, ask, locks.Linearizable, l.index, wait)
+	_, _, err := c.QueryChange(ctx, ask, locks.Linearizable, l.logIndex, wait)
 	if c.APIKey.Life.Err() != nil {
 		return ErrRevoked
 	}
@@ -126,7 +127,7 @@ func (c *Call) readList(prefix string, values bool) (l list, err error) {
 			return l, err
 		}
 		if ask.After == "" {
-			l.index = answer.Valued
+			l.index, l.logIndex = Index(answer.Valued), answer.Valued
 		}
 		for i := range answer.Infos {
 			if in := &answer.Infos[i]; c.APIKey.Reaches(in.Name) {

@@ -69,8 +69,21 @@ func Transaction(c *Call) (*Answer, error) {
 	}
 	if result.Code != lease.OK {
 		stale := txnError{What: fmt.Sprintf("failed to set key %q, index is stale", op.Key)}
-		return &Answer{Index: result.Index, Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
+		return &Answer{Index: Index(result.Index), Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
 	}
-	entry := KeyEntry{Key: op.Key, Flags: op.Flags, CreateIndex: result.CreateIndex, ModifyIndex: result.Index}
-	return &Answer{Index: result.Index, Body: txnResponse{Results: []txnResult{{entry}}}}, nil
+	entry := c.writtenEntry(lock, &result)
+	entry.Key, entry.Flags, entry.Value = op.Key, op.Flags, nil
+	return &Answer{Index: Index(result.Index), Body: txnResponse{Results: []txnResult{{entry}}}}, nil
+}
+
+// writtenEntry returns the indexes of a key after a write. One log entry can hold several writes, so the log index
+// does not identify this one. If the value has been replaced, or cannot be read, the indexes are stale: a cas
+// with them fails instead of overwriting a write that the client has not seen.
+func (c *Call) writtenEntry(lock string, write *lease.Result) KeyEntry {
+	s, err := c.readKey(c.Request.Context(), aboutKey(lock))
+	if err == nil && s.stored != nil && s.stored.Version == write.Version {
+		return s.entry("")
+	}
+	stale := Index(write.Index - 1)
+	return KeyEntry{CreateIndex: stale, ModifyIndex: stale}
 }

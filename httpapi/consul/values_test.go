@@ -173,7 +173,7 @@ func TestGetKey_NoQuorum_IsUnconfirmedInTime(t *testing.T) {
 		{"held", errUnconfirmed.Error(), 3 * time.Second},
 		{"config", errUnconfirmed.Error(), 3 * time.Second},
 		{"missing", errUnconfirmed.Error(), 3 * time.Second},
-		{"held?wait=1m&index=%d", errUnconfirmed.Error(), 15 * time.Second},
+		{"held?wait=1m&index=%d", errUnconfirmed.Error(), 16 * time.Second},
 		{"held?recurse&wait=1m&index=%d", "context canceled", 15 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
