@@ -84,11 +84,3 @@ func (c *Controller) AwaitEncoder(ctx context.Context) (done func(), err error) 
 		return nil, ctx.Err()
 	}
 }
-
-// signal wakes one goroutine that waits on a channel of capacity 1, or else the next one that does.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

@@ -21,12 +21,18 @@ type Budget struct {
 	limit int // bytes
 	log   *slog.Logger
 
-	// Only the goroutine that holds turn waits for changed, so a release wakes one waiter and not thousands.
-	turn, changed chan struct{}
-
 	mu           sync.Mutex
 	used         int
-	reservations list.List // of *Reservation, oldest first
+	reservations list.List   // of *Reservation, oldest first
+	waiters      list.List   // of *waiter, oldest first
+	recheck      *time.Timer // calls dispatch when a slow client becomes old enough to evict; nil: not running
+}
+
+// waiter is a goroutine that waits for memory.
+type waiter struct {
+	size     int           // bytes that it needs
+	try      func() bool   // takes the memory if it is available; called with Budget.mu held
+	admitted chan struct{} // closed after try has succeeded
 }
 
 // Reservation is the memory of one request or response.
@@ -41,7 +47,7 @@ type Reservation struct {
 
 // NewBudget returns a budget of limit bytes.
 func NewBudget(limit int, log *slog.Logger) *Budget {
-	return &Budget{limit: limit, log: log, turn: make(chan struct{}, 1), changed: make(chan struct{}, 1)}
+	return &Budget{limit: limit, log: log}
 }
 
 // Charge accounts for a response that is already in memory, so it never waits. Above the limit, it evicts the
@@ -58,12 +64,11 @@ func (b *Budget) Charge(size int, evict func()) *Reservation {
 // their transfers for [SlowClientTimeout], and returns nil after [ReserveTimeout] or when ctx is done. evict may be
 // nil. The caller must call Release.
 func (b *Budget) Reserve(ctx context.Context, size int, evict func()) (r *Reservation) {
-	b.await(ctx, func() (ok bool, retry time.Duration) {
-		if b.used+size > b.limit {
-			return false, b.evictFor(size, SlowClientTimeout)
+	b.await(ctx, size, func() bool {
+		if b.used+size <= b.limit {
+			r = b.add(size, evict)
 		}
-		r = b.add(size, evict)
-		return true, 0
+		return r != nil
 	})
 	return r
 }
@@ -71,47 +76,73 @@ func (b *Budget) Reserve(ctx context.Context, size int, evict func()) (r *Reserv
 // drain waits while evicted transfers use as much memory again as the limit allows. It returns false after
 // ReserveTimeout or when ctx is done.
 func (b *Budget) drain(ctx context.Context) bool {
-	return b.await(ctx, func() (bool, time.Duration) { return b.used < 2*b.limit, ReserveTimeout })
+	return b.await(ctx, 0, func() bool { return b.used < 2*b.limit })
 }
 
-// await calls try with b.mu held until it succeeds: after each change of the budget, and after the delay that try
-// has returned. Waiters take turns in order of arrival.
-func (b *Budget) await(ctx context.Context, try func() (ok bool, retry time.Duration)) bool {
-	locked := func() (bool, time.Duration) {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		return try()
-	}
-	if ok, _ := locked(); ok {
+// await calls try with b.mu held, at once and then whenever memory is released, and reports whether it succeeded
+// in time. size is the number of bytes for which slow clients are evicted meanwhile.
+func (b *Budget) await(ctx context.Context, size int, try func() bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if try() {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, ReserveTimeout)
-	defer cancel()
-	select {
-	case b.turn <- struct{}{}:
-		defer func() { <-b.turn }()
-	case <-ctx.Done():
-		return false
+	w := &waiter{size: size, try: try, admitted: make(chan struct{})}
+	element := b.waiters.PushBack(w)
+	if b.waiters.Len() == 1 {
+		b.dispatch()
 	}
-	for {
-		ok, retry := locked()
-		if ok {
-			return true
+
+	b.mu.Unlock()
+	select {
+	case <-w.admitted:
+	case <-time.After(ReserveTimeout):
+	case <-ctx.Done():
+	}
+	b.mu.Lock()
+
+	select {
+	case <-w.admitted:
+		return true
+	default:
+	}
+	oldest := element == b.waiters.Front()
+	b.waiters.Remove(element)
+	if oldest {
+		b.dispatch()
+	}
+	return false
+}
+
+// dispatch admits every waiter that fits, oldest first, so a large one does not hold up smaller ones. It evicts
+// slow clients for the oldest waiter that remains. b.mu must be held.
+func (b *Budget) dispatch() {
+	for e := b.waiters.Front(); e != nil; {
+		w, next := e.Value.(*waiter), e.Next()
+		if w.try() {
+			b.waiters.Remove(e)
+			close(w.admitted)
 		}
-		select {
-		case <-b.changed:
-		case <-time.After(retry):
-		case <-ctx.Done():
-			return false
-		}
+		e = next
+	}
+	if b.recheck != nil {
+		b.recheck.Stop()
+		b.recheck = nil
+	}
+	if oldest := b.waiters.Front(); oldest != nil {
+		b.recheck = time.AfterFunc(b.evictFor(oldest.Value.(*waiter).size, SlowClientTimeout), func() {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			b.dispatch()
+		})
 	}
 }
 
 // evictFor evicts clients that have delayed their transfers for at least minAge, oldest first, until size more bytes
-// will fit. It returns how long it takes until the next one is old enough, or ReserveTimeout if there is none to
-// wait for. b.mu must be held.
+// will fit. It returns how long it takes until the next one is old enough, which is at most minAge.
+// b.mu must be held.
 func (b *Budget) evictFor(size int, minAge time.Duration) (retry time.Duration) {
-	missing, retry := b.used+size-b.limit, ReserveTimeout
+	missing, retry := b.used+size-b.limit, minAge
 	for e := b.reservations.Front(); e != nil && missing > 0; e = e.Next() {
 		r := e.Value.(*Reservation)
 		if r.evict != nil && !r.evicted {
@@ -135,7 +166,6 @@ func (b *Budget) add(size int, evict func()) *Reservation {
 	r := &Reservation{budget: b, size: size, since: time.Now(), evict: evict}
 	b.used += size
 	r.element = b.reservations.PushBack(r)
-	signal(b.changed) // a waiter may have to evict this client later
 	return r
 }
 
@@ -158,6 +188,6 @@ func (r *Reservation) Release() {
 		b.reservations.Remove(r.element)
 		r.element = nil
 		b.used -= r.size
-		signal(b.changed)
+		b.dispatch()
 	}
 }

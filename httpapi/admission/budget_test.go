@@ -83,3 +83,18 @@ func TestBudget_ChargeAboveLimit_EvictsOldestOnly(t *testing.T) {
 		t.Errorf("evicted %v", evicted)
 	}
 }
+
+func TestBudget_SmallWaiterBehindLargeOne_GetsFreeMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget(100, slog.New(slog.DiscardHandler))
+		b.Reserve(t.Context(), 60, nil)
+		time.AfterFunc(10*time.Millisecond, b.Reserve(t.Context(), 40, nil).Release)
+		go b.Reserve(t.Context(), 50, nil)
+		synctest.Wait()
+
+		began := time.Now()
+		if r := b.Reserve(t.Context(), 10, nil); r == nil || time.Since(began) != 10*time.Millisecond {
+			t.Errorf("Reserve = %v after %v, want a reservation after 10ms", r, time.Since(began))
+		}
+	})
+}
