@@ -29,22 +29,40 @@ func (s *slowFSM) install(h *host) {
 // restartReplaying restarts the follower that would win an election, with a log that takes replayTime to
 // apply. It returns when that follower knows that its log is committed.
 func (w *world) restartReplaying(downtime time.Duration) (replaying, upToDate *host) {
+	followers := w.followersByPrecedence()
+	w.fillLog()
+	followers[0].kill()
+	w.sleep(downtime)
+	w.startReplaying(followers[0], replayTime)
+	return followers[0], followers[1]
+}
+
+// followersByPrecedence returns the voters other than the leader, greatest ID first.
+func (w *world) followersByPrecedence() []*host {
 	leader := w.leader()
-	followers := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == leader })
+	followers := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool {
+		return h == leader || h.up().Status().Role != Voter
+	})
 	slices.SortFunc(followers, func(a, b *host) int { return cmp.Compare(b.up().self.ID, a.up().self.ID) })
-	replaying, upToDate = followers[0], followers[1]
+	return followers
+}
+
+// fillLog commits replayEntries entries.
+func (w *world) fillLog() {
+	leader := w.leader()
 	for range replayEntries {
-		w.mustDo(lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
+		w.do(leader, lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
 	}
 	w.sleep(time.Second)
-	replaying.kill()
-	w.sleep(downtime)
+}
+
+// startReplaying starts h with a state machine that needs total for replayEntries, and waits until it has begun.
+func (w *world) startReplaying(h *host, total time.Duration) {
 	slow := new(slowFSM)
-	slow.perEntry.Store(int64(replayTime / replayEntries))
-	slow.install(replaying)
-	n := replaying.start()
-	w.eventually(3*time.Second, "the replay begins", func() bool { return n.replica.Applied() > 10 })
-	return replaying, upToDate
+	slow.perEntry.Store(int64(total / replayEntries))
+	slow.install(h)
+	n := h.start()
+	w.eventually(3*time.Second+total/10, "the replay begins", func() bool { return n.replica.Applied() > 10 })
 }
 
 // timeToGrant returns how long it takes until a lock is granted through h.
@@ -131,4 +149,90 @@ func TestHealth_StateMachineLags_VoterIsUnhealthy(t *testing.T) {
 		w.eventually(5*time.Second, "the slow voter is unhealthy", healthy(2))
 		w.eventually(replayTime, "it is healthy again", healthy(3))
 	})
+}
+
+func TestReplay_BothSurvivorsReplay_OneIsElected(t *testing.T) {
+	inFakeTime(t, 3, func(w *world) {
+		w.fillLog()
+		leader, followers := w.leader(), w.followersByPrecedence()
+		w.net.Delay(followers[0].name, followers[1].name, time.Millisecond)
+		w.net.Delay(followers[1].name, followers[0].name, time.Millisecond)
+		for _, h := range followers {
+			h.kill()
+			w.startReplaying(h, replayTime)
+		}
+		w.sleep(LAN.Heartbeat)
+		term := leader.up().Status().Term
+		leader.kill()
+		w.eventually(LAN.Heartbeat/2, "the greater ID is elected", followers[0].up().replica.IsRaftLeader)
+		if now := followers[0].up().Status().Term; now != term+1 {
+			t.Errorf("term %d after %d", now, term)
+		}
+		w.sleep(replayTime)
+	}, func(w *world) { w.timing = LAN })
+}
+
+// Only a replay costs a voter its precedence. If waiting did, both survivors could campaign at once.
+func TestFailOver_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
+	for late := LAN.Heartbeat / 4; late < LAN.Heartbeat/4+16*time.Millisecond; late += 2 * time.Millisecond {
+		t.Run(late.String(), func(t *testing.T) {
+			inFakeTime(t, 3, func(w *world) {
+				leader, followers := w.leader(), w.followersByPrecedence()
+				w.net.Delay(leader.name, followers[0].name, late)
+				w.net.Delay(followers[0].name, followers[1].name, 3*time.Millisecond)
+				w.net.Delay(followers[1].name, followers[0].name, 3*time.Millisecond)
+				w.sleep(5 * time.Second)
+				term := leader.up().Status().Term
+				leader.kill()
+				took := w.timeToGrant(followers[1])
+				if now := w.leader().up().Status().Term; now != term+1 {
+					t.Errorf("granted after %v, in term %d after %d", took, now, term)
+				}
+			}, func(w *world) { w.timing = LAN })
+		})
+	}
+}
+
+func TestReplay_EntriesMissedWhileDown_NotReadyBeforeApplied(t *testing.T) {
+	inFakeTime(t, 3, func(w *world) {
+		h, leader := w.follower(), w.leader()
+		w.sleep(time.Second)
+		had := h.up().Status().LastIndex
+		h.kill()
+		w.sleep(5 * time.Second)
+		w.fillLog()
+		w.net.Delay(leader.name, h.name, time.Millisecond)
+		h.deps = func(d *Deps) {
+			d.spy.BeforeApply = func(e *raft.Log) {
+				if e.Index > had {
+					time.Sleep(replayTime / replayEntries)
+				}
+			}
+		}
+		n, end := h.start(), leader.up().replica.Applied()
+		w.eventually(2*replayTime, "ready", func() bool { return n.Status().Ready })
+		if applied := n.replica.Applied(); applied < end {
+			t.Errorf("ready at entry %d of %d", applied, end)
+			w.sleep(replayTime)
+		}
+	}, func(w *world) { w.timing = LAN })
+}
+
+func TestReplay_LongButAdvancing_VoterIsNotReplaced(t *testing.T) {
+	const total = 30 * time.Second
+	inFakeTime(t, 4, func(w *world) {
+		w.sleep(10 * time.Second)
+		w.fillLog()
+		h, leader := w.followersByPrecedence()[0], w.leader().up()
+		h.kill()
+		w.startReplaying(h, total)
+		n := h.up()
+		for end := leader.replica.Applied(); n.replica.Applied() < end; w.sleep(250 * time.Millisecond) {
+			for _, m := range leader.Status().Members {
+				if m.ID == n.self.ID && m.Role != Voter && !t.Failed() {
+					t.Errorf("%s at entry %d of %d", m.Role, n.replica.Applied(), end)
+				}
+			}
+		}
+	}, func(w *world) { w.timing = LAN })
 }

@@ -66,8 +66,8 @@ func (in *inbox) pump() {
 		select {
 		case rpc := <-in.received:
 			in.hear(rpc.Command)
-			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from Greet
-				rpc.Respond(&raft.RequestPreVoteResponse{}, nil)
+			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from IsReplaying
+				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.cfg.Replaying != nil && in.cfg.Replaying()}, nil)
 			} else if !in.answerBusy(rpc) {
 				q.add(in.afterSync(rpc))
 			}

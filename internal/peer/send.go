@@ -100,21 +100,27 @@ func (s *sender) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.R
 
 func (s *sender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
-	if err := s.commitWatch.stalled(); err != nil && req.Term > 0 { // not from Greet
+	if err := s.commitWatch.stalled(); err != nil && req.Term > 0 { // not from IsReplaying
 		return err
 	}
 	return s.call(address(id), func() error { return s.inner.RequestPreVote(id, address(id), req, resp) })
 }
 
+// IsReplaying reports whether a peer is replaying its log (see [TransportConfig.Replaying]). It returns false if the
+// peer cannot be reached. The request is a pre-vote of term 0, which no candidate uses. The peer's inbox responds to
+// it without involving raft.
+func (s *sender) IsReplaying(id raft.ServerID) bool {
+	var resp raft.RequestPreVoteResponse
+	return s.RequestPreVote(id, "", &raft.RequestPreVoteRequest{RPCHeader: s.Header()}, &resp) == nil && resp.Granted
+}
+
 // Greet opens connections to a peer and keeps them, so that an election need not wait for new ones.
-// Two, because a new Raft leader sends heartbeats and the log at the same time. It sends pre-vote
-// requests of term 0, which no candidate uses. The peer's inbox answers them, not its raft.
+// It opens two, because a new Raft leader sends heartbeats and the log at the same time. Failures are
+// ignored: an unreachable peer greets this node when it is back.
 func (s *sender) Greet(id raft.ServerID) {
 	var both sync.WaitGroup
 	for range 2 {
-		both.Go(func() { // an unreachable peer greets this node when it is back
-			_ = s.RequestPreVote(id, "", &raft.RequestPreVoteRequest{RPCHeader: s.Header()}, new(raft.RequestPreVoteResponse))
-		})
+		both.Go(func() { s.IsReplaying(id) })
 	}
 	both.Wait()
 }

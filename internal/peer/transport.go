@@ -95,6 +95,10 @@ type TransportConfig struct {
 	// OnLeaderGone is called when LeaderGone has become true. It must not block; may be nil.
 	OnLeaderGone func()
 
+	// Replaying reports whether this node is still applying the log with which it started. Peers read it
+	// with IsReplaying. It must not block; may be nil.
+	Replaying func() bool
+
 	// ClusterTime returns the time that an AppendEntries of this node carries in a term. The receiver
 	// calls OnClusterTime with it and the term, before it passes the request to raft. Both must not
 	// block; may be nil.

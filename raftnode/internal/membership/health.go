@@ -35,6 +35,7 @@ type observation struct {
 	nearer  time.Time // when its log last came nearer to the leader's, or was not behind
 	lacks   uint64    // entries, at that time
 	arrived int64     // bytes of a snapshot, at that time
+	applied uint64    // its applied index, at that time
 }
 
 // observe judges the members of a configuration, and returns them as input for autopilot.Decide.
@@ -110,12 +111,13 @@ func (r *reconciler) judge(id string, seen *observation, end peer.LogEnd, now ti
 	seen.approach(end, p.Conn.Log, now)
 }
 
-// approach records whether the log of a member that is behind comes nearer to the leader's: it has fewer entries
-// to receive and to apply than ever since it fell behind, or more of a snapshot has arrived.
+// approach records whether a member that is behind is catching up: it has fewer entries to receive and to apply
+// than ever since it fell behind, more of a snapshot has arrived, or the replay of its own log has advanced.
 func (o *observation) approach(end, log peer.LogEnd, now time.Time) {
 	lacks := end.Index - min(end.Index, log.Index) + end.Applied - min(end.Applied, log.Applied)
-	if o.verdict != peers.Behind || lacks < o.lacks || log.Arrived > o.arrived {
-		o.nearer, o.lacks, o.arrived = now, lacks, log.Arrived
+	replayed := log.Replaying && log.Applied != o.applied // a restart moves the index back
+	if o.verdict != peers.Behind || lacks < o.lacks || log.Arrived > o.arrived || replayed {
+		o.nearer, o.lacks, o.arrived, o.applied = now, lacks, log.Arrived, log.Applied
 	}
 }
 

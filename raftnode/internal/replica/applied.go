@@ -32,26 +32,26 @@ func (g *commandGaps) noteEntries(entries ...*raft.Log) {
 	}
 }
 
-// noteSnapshot records a snapshot, which may still be in transit.
+// noteSnapshot records a snapshot that is stored completely.
 func (g *commandGaps) noteSnapshot(index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.snapshot = max(g.snapshot, index)
 }
 
-// skip returns the applied index, given the index of the last applied command. It skips no entries beyond queued,
-// the last index that raft has passed to the state machine.
-func (g *commandGaps) skip(command, queued uint64) uint64 {
+// advance returns the applied index: the index of the last applied command, plus the gap that follows it, up to
+// limit. It forgets the entries before that command.
+func (g *commandGaps) advance(command, limit uint64) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	applied := command
-	if g.snapshot <= queued {
+	if g.snapshot <= limit {
 		applied = max(applied, g.snapshot)
 	}
 	passed, _ := slices.BinarySearch(g.internal, applied+1)
 	g.internal = g.internal[passed:]
 	for _, index := range g.internal {
-		if index != applied+1 || index > queued {
+		if index != applied+1 || index > limit {
 			break
 		}
 		applied = index
@@ -78,4 +78,19 @@ func (l gapLog) StoreLogs(entries []*raft.Log) error {
 		l.gaps.noteEntries(entries...)
 	}
 	return l.LogStore.StoreLogs(entries)
+}
+
+// gapSink is a snapshot sink that reports the snapshot to gaps once it is complete.
+type gapSink struct {
+	raft.SnapshotSink
+	gaps  *commandGaps
+	index uint64
+}
+
+func (s gapSink) Close() error {
+	if err := s.SnapshotSink.Close(); err != nil {
+		return err
+	}
+	s.gaps.noteSnapshot(s.index)
+	return nil
 }

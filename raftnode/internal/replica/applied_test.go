@@ -11,7 +11,7 @@ func TestCommandGaps_Skip_PassesOnlyQueuedNonCommands(t *testing.T) {
 	entry := func(index uint64, kind raft.LogType) *raft.Log { return &raft.Log{Index: index, Type: kind} }
 	check := func(when string, command, queued, want uint64) {
 		t.Helper()
-		if got := g.skip(command, queued); got != want {
+		if got := g.advance(command, queued); got != want {
 			t.Errorf("%s: applied index %d, want %d", when, got, want)
 		}
 	}

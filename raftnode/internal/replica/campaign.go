@@ -11,7 +11,6 @@ import (
 const (
 	firstCampaign = 2 * time.Millisecond  // pause before the second try; each further one is twice as long,
 	maxCampaign   = 16 * time.Millisecond // up to this: a busy voter may find out late that the leader is gone
-	triesPerTurn  = 4                     // failed tries, at least, before a voter with a greater ID loses its precedence
 )
 
 // greetEvery is how often a voter uses its connections to the others. Peers close idle ones after
@@ -28,9 +27,6 @@ const greetEvery = time.Minute
 //     server campaigns until the change is committed (dissertation, 4.2.2). It then leads, commits
 //     the demotion, and steps down.
 //
-// A voter that is replaying its log lets the others go first. They cannot know that, so each voter's
-// precedence (see wouldWin) lapses after a fifth of the heartbeat timeout, starting with the greatest ID.
-//
 // campaign returns a channel that has a value when the next try is due; nil if none is.
 func (m *monitor) campaign(now time.Time) <-chan time.Time {
 	_, leader := m.member.Raft.LeaderWithID()
@@ -42,36 +38,27 @@ func (m *monitor) campaign(now time.Time) <-chan time.Time {
 	if m.member.Transport.LeaderGone() && Votes(c, m.cfg.ID) {
 		gone = leader
 	} else {
-		m.pause, m.rejections = firstCampaign, 0
+		m.pause = firstCampaign
 	}
 	if gone == "" && now.Sub(m.leaderless) <= 4*m.cfg.Timing.Election {
 		return nil
 	}
 	m.leaderless = now
-	if m.rejections == 0 {
-		m.campaignStart = now
-	}
-	waited := now.Sub(m.campaignStart)
-	yields := gone != "" && waited < m.cfg.Timing.Heartbeat/2 && m.Replaying()
-	passed := min(m.rejections/triesPerTurn, int(waited/(m.cfg.Timing.Heartbeat/5)))
-	if !yields && m.wouldWin(c, gone, passed) && len(m.observed) == 0 { // else raft has reported a change
+	if m.wouldWin(c, gone) && len(m.observed) == 0 { // else raft has reported a change
 		m.member.Transport.Campaign()
 		m.cfg.Log.Info("asked for an election", "lost_leader", m.group.NameOf(string(leader)))
 		return nil
 	}
-	m.rejections++
 	retry := time.After(m.pause)
 	m.pause = min(2*m.pause, maxCampaign)
 	return retry
 }
 
 // wouldWin reports whether a majority of the voters grants this node a pre-vote, and no voter
-// refuses. A voter refuses while it hears a leader, and if its own log is longer. Of two equal
-// logs, that of the greater ID counts as longer. So of all voters that find the leader gone, one
+// refuses. A voter refuses while it hears a leader, and if its own log is longer. Ties between
+// equal logs are broken by hasPrecedence, so only one of the voters that find the leader gone
 // campaigns. wouldWin does not ask the leader that is gone, and gives up when raft reports a change.
-//
-// The passed greatest IDs have had their turn, and do not take precedence.
-func (m *monitor) wouldWin(c raft.Configuration, gone raft.ServerID, passed int) bool {
+func (m *monitor) wouldWin(c raft.Configuration, gone raft.ServerID) bool {
 	answers := make(chan *raft.RequestPreVoteResponse, len(c.Servers)) // nil: no answer
 	end, term := m.member.LogEnd(), max(m.member.Raft.CurrentTerm(), m.term)+1
 	granted, waiting := 0, 0
@@ -85,11 +72,11 @@ func (m *monitor) wouldWin(c raft.Configuration, gone raft.ServerID, passed int)
 		}
 		req := raft.RequestPreVoteRequest{RPCHeader: m.member.Transport.Header(),
 			Term: term, LastLogIndex: end.Index, LastLogTerm: end.Term}
-		if s.ID > m.cfg.ID && countGreater(c, s.ID, gone) >= passed {
-			req.LastLogIndex--
-		}
 		waiting++
 		m.member.work.Go(func() {
+			if m.hasPrecedence(s.ID) {
+				req.LastLogIndex-- // makes it reject an equal log
+			}
 			resp := &raft.RequestPreVoteResponse{}
 			if m.member.Transport.RequestPreVote(s.ID, s.Address, &req, resp) != nil {
 				resp = nil
@@ -125,14 +112,14 @@ func (m *monitor) wouldWin(c raft.Configuration, gone raft.ServerID, passed int)
 	return granted >= majority
 }
 
-// countGreater returns the number of voters, other than gone, whose ID is greater than id.
-func countGreater(c raft.Configuration, id, gone raft.ServerID) (n int) {
-	for _, s := range c.Servers {
-		if s.Suffrage == raft.Voter && s.ID != gone && s.ID > id {
-			n++
-		}
+// hasPrecedence reports whether another voter should campaign instead of this one if their logs are equal. A voter
+// that is replaying its log comes last, and otherwise the greater ID comes first. It may make one request to the
+// other voter.
+func (m *monitor) hasPrecedence(other raft.ServerID) bool {
+	if m.Replaying() {
+		return other > m.cfg.ID || !m.member.Transport.IsReplaying(other)
 	}
-	return n
+	return other > m.cfg.ID && !m.member.Transport.IsReplaying(other)
 }
 
 // lend lends connections to the other members of the latest configuration, which may not be able to dial

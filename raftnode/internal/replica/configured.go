@@ -72,11 +72,11 @@ func (s noting) learn() error {
 func (s noting) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64,
 	t raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, t)
-	if err == nil {
-		s.known.note(cIndex, c)
-		s.gaps.noteSnapshot(index)
+	if err != nil {
+		return nil, err
 	}
-	return sink, err
+	s.known.note(cIndex, c)
+	return gapSink{sink, s.gaps, index}, nil
 }
 
 var _ raft.SnapshotStore = noting{}

@@ -135,8 +135,8 @@ func (l *Leadership) run(ctx context.Context) {
 	quiet := time.NewTimer(commitPause)
 	defer quiet.Stop()
 	for {
-		wait, ticks, pending := l.nextWakeup()
-		if pending {
+		wait, propose, armed := l.nextWakeup()
+		if armed {
 			timer.Reset(wait)
 		} else {
 			timer.Stop()
@@ -156,7 +156,7 @@ func (l *Leadership) run(ctx context.Context) {
 			}
 			continue
 		case <-timer.C:
-			if !ticks {
+			if !propose {
 				continue // nextWakeup reads the clock
 			}
 			tick = true
@@ -242,12 +242,12 @@ func (l *Leadership) SendCommit(to raft.ServerID) {
 }
 
 // nextWakeup returns how long run may wait for proposals, and whether it must then propose an empty entry.
-// pending is false if it may wait indefinitely.
+// armed is false if it may wait indefinitely.
 //
 // While leases exist, an entry is due at the earliest deadline and at least every tickEvery, so that cluster
 // time is not far behind after all nodes restart. The clock must also be read every lookEvery, see
 // [stamper.stamp]. Without leases, an entry is only needed to expire retained data.
-func (l *Leadership) nextWakeup() (wait time.Duration, ticks, pending bool) {
+func (l *Leadership) nextWakeup() (wait time.Duration, propose, armed bool) {
 	deadline, ok := l.machine.nextDeadline()
 	if !ok {
 		cleanup := lease.Time(l.machine.cleanup.Load())
@@ -272,7 +272,8 @@ func (l *Leadership) seal(batch []*Proposal) {
 		size += len(p.Command)
 	}
 	began := time.Now()
-	if _, leases := l.machine.nextDeadline(); !leases && len(l.inFlight) == 1 { // only this entry is in flight
+	alone := len(l.inFlight) == 1 // read first: an earlier entry could grant a lease in between
+	if _, leases := l.machine.nextDeadline(); alone && !leases {
 		l.stamps.catchUp()
 	}
 	l.sealed = l.now()

@@ -81,7 +81,7 @@ func (m *Member) Committed() uint64 { return min(m.Raft.CommitIndex(), m.log.Dur
 // says what was queued for the state machine, which after a restart is the whole log.
 func (m *Member) Applied() uint64 {
 	queued := min(m.Raft.AppliedIndex(), m.log.Durable())
-	return m.gaps.skip(m.machine.Applied(), queued)
+	return m.gaps.advance(m.machine.Applied(), queued)
 }
 
 // LogEnd returns the last entry of this member's log, or of its newest snapshot if the log ends

@@ -55,11 +55,9 @@ type monitor struct {
 	greeted   uint64                               // index of the configuration whose voters were greeted last
 	greetedAt time.Time
 
-	leaderless    time.Time     // since when campaign has waited for a Raft leader
-	pause         time.Duration // of campaign before its next try
-	term          uint64        // the highest that a refused pre-vote has named
-	campaignStart time.Time     // when the current series of tries began
-	rejections    int           // failed tries in this series
+	leaderless time.Time     // since when campaign has waited for a Raft leader
+	pause      time.Duration // of campaign before its next try
+	term       uint64        // the highest that a refused pre-vote has named
 }
 
 func (m *monitor) look(now time.Time) {

@@ -28,22 +28,26 @@ func (r *Replica) Replaying() bool {
 	if leaderApplied, _, heard := m.fresh.target(); heard {
 		target = min(target, leaderApplied) // the rest may never be committed
 	}
-	return m.gaps.skip(r.Applied(), target) < target
+	return m.gaps.advance(r.Applied(), target) < target
 }
 
-// HasAppliedLog reports whether this member has applied as much of its own log as it can. It returns true on an
-// agent. A member that Raft's traffic does not reach never learns the commit index, so it stops waiting for that
+// CatchingUp reports whether this member has committed entries to apply, or must expect some. It returns false on an
+// agent. relayed says that it has no direct connection to the leader, and so will receive no entries.
+//
+// A member that Raft's traffic does not reach never learns the commit index, so it stops waiting for that
 // commitIndexTimeout after it first heard from the leader.
-func (r *Replica) HasAppliedLog() bool {
+func (r *Replica) CatchingUp(relayed bool) bool {
 	m := r.Member()
-	if m == nil {
+	switch {
+	case m == nil, !r.FreshAt().IsZero():
+		return false
+	case m.Applied() < m.Committed():
 		return true
-	}
-	if m.Applied() < m.Committed() {
+	case relayed && !r.Replaying():
 		return false
 	}
 	_, since, heard := m.fresh.target()
-	return !r.Replaying() || heard && r.cfg.Clock.Boot()-since > r.port.Within(commitIndexTimeout)
+	return !heard || r.cfg.Clock.Boot()-since <= r.port.Within(commitIndexTimeout)
 }
 
 // yieldWhileReplaying transfers leadership if this new leader is still applying committed entries after an

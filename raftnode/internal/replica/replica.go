@@ -106,7 +106,7 @@ func (r *Replica) Start(ctx context.Context) error {
 	m.heard.term, m.startIndex = r.cfg.Dir.Reach()
 	m.Transport, err = peer.NewTransport(peer.TransportConfig{Port: r.port, ID: r.cfg.ID, Store: log, Log: r.raftLog,
 		ConnectTimeout: r.cfg.Timing.Election / 2, OnStaleRaft: r.group.Restart, OnLeaderGone: r.observed.Notify,
-		Boot: r.cfg.Clock.Boot, BeforeSend: r.cfg.Dir.SaveTerm,
+		Boot: r.cfg.Clock.Boot, BeforeSend: r.cfg.Dir.SaveTerm, Replaying: r.Replaying,
 		ClusterTime: func(term uint64) int64 {
 			now, _ := m.heard.lead(term)
 			return int64(now)

@@ -15,7 +15,7 @@ type retention struct {
 	sizes [trailingLogs]uint32 // of the last entries, as a ring
 	next  int
 
-	// Work applied since the last snapshot. Both start below zero, see reset.
+	// Work applied since the start or the last snapshot, less the allowance that reset grants.
 	bytes, commands int
 }
 
