@@ -222,6 +222,7 @@ class Grant:
         self._until = 0.0  # the safe deadline
         self._lost = None  # why the lock is lost
         self._version = 0  # of what is saved, as last known; 0: nothing
+        self._save_in_doubt = False  # an attempt of the latest save may have taken effect
         self._released = 0  # status of the answer to the release; 0: none yet
         self._begun = threading.Event()  # the lock is certain, or _failure says why it is not
         self._failure = None
@@ -273,36 +274,35 @@ class Grant:
         if not isinstance(data, (bytes, bytearray, memoryview, type(None))):
             raise TypeError(f"{self._of} can save text or bytes, not {data!r}")
         body = None if data is None else {"value_base64": base64.b64encode(data).decode()}
-        status, unanswered = 0, []
+        status, self._save_in_doubt = 0, False
         while status != 200:  # the version that it replaces keeps a late copy from undoing the next
             query = f"?token={self.token}&version={self._version}"
-            try:
-                status, answer = self._ask("PUT" if body else "DELETE", query, body, unanswered.append)
-            except (Lost, PermissionError, ValueError) as error:
-                if unanswered:
-                    error.args = (f"{error}; an earlier attempt may have saved the value",)
-                raise
+            status, answer = self._ask("PUT" if body else "DELETE", query, body)
             self._version = json.loads(answer).get("version", 0)
+        self._save_in_doubt = False
 
-    def _ask(self, method, query, body=None, on_unknown=lambda cause: None):
-        """Makes a call for what is saved. It returns an answer of 200, no_value or value_changed.
+    def _caveat(self):
+        return "; an earlier attempt may have saved the value" if self._save_in_doubt else ""
 
-        It calls on_unknown for each attempt that may have taken effect.
-        """
+    def _ask(self, method, query, body=None):
+        """Makes a call for what is saved. It returns an answer of 200, no_value or value_changed."""
         path = f"{_prefix(self._of.server)}/v1/values/{self.name}{query}"
         while True:
             self.check()
+            # A loss can interrupt the call at any point, so a write is in doubt until its response is known.
+            was_in_doubt = self._save_in_doubt
+            self._save_in_doubt = was_in_doubt or method != "GET"
             try:
                 status, answer = _call(self._of, method, path, body)
                 refusal = {} if status == 200 else json.loads(answer)
             except (OSError, ValueError, http.client.HTTPException) as error:
-                if not isinstance(error, ConnectionRefusedError):
-                    on_unknown(str(error))
+                if isinstance(error, ConnectionRefusedError):
+                    self._save_in_doubt = was_in_doubt
                 time.sleep(LOOK)
                 continue
             code = refusal.get("code")
-            if code == "outcome_unknown":
-                on_unknown(code)
+            if status != 200 and code != "outcome_unknown":
+                self._save_in_doubt = was_in_doubt
             if status == 200 or code in ("no_value", "value_changed"):
                 return status, answer
             if code == "stale_token":
@@ -310,14 +310,14 @@ class Grant:
                 raise self._loss()
             if not refusal.get("retryable") or code == "values_full":
                 raise (PermissionError if status in (401, 403) else ValueError)(
-                    f"{self._of}: {refusal.get('detail')}")
+                    f"{self._of}: {refusal.get('detail')}{self._caveat()}")
             time.sleep(LOOK)
 
     def _loss(self):
         if self._block[0] != os.getpid():
             return Lost(f"{self._of} belongs to the parent of this process")
         why = self._lost or ("no sidecar confirms it" if self._works else "its block has ended")
-        return Lost(f"{self._of} is lost (token {self.token}): {why}")
+        return Lost(f"{self._of} is lost (token {self.token}): {why}{self._caveat()}")
 
     # The life of the block.
 

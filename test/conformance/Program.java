@@ -30,7 +30,12 @@ class Program {
                 if (order.equals("fail")) throw new Failure();
                 if (order.startsWith("save")) {
                     var data = order.substring(4).strip();
-                    lock.save(data.equals("-") ? null : HexFormat.of().parseHex(data));
+                    try {
+                        lock.save(data.equals("-") ? null : HexFormat.of().parseHex(data));
+                    } catch (Sidelock.Lost e) {
+                        say(name, "save-failed", e.getMessage());
+                        throw e;
+                    }
                     say(name, "saved");
                     continue;
                 }

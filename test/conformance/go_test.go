@@ -164,6 +164,7 @@ func (w *worker) work(work string, l held) error {
 					bytes = nil
 				}
 				if err := l.Save(ctx, bytes); err != nil {
+					fmt.Println(work, "save-failed", err)
 					return err
 				}
 				fmt.Println(work, "saved")

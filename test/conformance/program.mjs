@@ -20,7 +20,10 @@ const work = (name) => async (signal, token, saved) => {
         else if (order === "fail") fail(new Failure());
         else if (order === "save") {
           const bytes = data === "-" ? undefined : Buffer.from(data, "hex");
-          saved.save(bytes).then(() => say(name, "saved"), fail);
+          saved.save(bytes).then(() => say(name, "saved"), (error) => {
+            say(name, "save-failed", error.message);
+            fail(error);
+          });
         } else if (order === "load") {
           saved.load().then((it) => say(name, "loaded", it?.toString("hex") ?? "-"), fail);
         }

@@ -12,6 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import sidelock  # noqa: E402
 
 locks, orders = {}, {}
+saving = set()  # works that are inside save
 
 
 class Failure(Exception):
@@ -30,7 +31,9 @@ def work(name, grant):
             if order == "end":
                 return
             if order == "save":
+                saving.add(name)
                 grant.save(None if data == ["-"] else bytes.fromhex("".join(data)))
+                saving.remove(name)
                 say(name, "saved")
             if order == "load":
                 saved = grant.load()
@@ -60,7 +63,9 @@ def run(name, of):
         outcome = "done"
     except sidelock.Held:
         outcome = "held"
-    except sidelock.Lost:
+    except sidelock.Lost as error:
+        if name in saving:
+            say(name, "save-failed", error)
         outcome = "lost"
     except sidelock.Unavailable:
         outcome = "unavailable"

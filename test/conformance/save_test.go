@@ -3,16 +3,26 @@
 package conformance
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/test/chaos"
 )
 
 // TestClient_Save_IsTheNextHolders saves bytes that are no text, then a long value, an empty one, and none.
@@ -63,6 +73,54 @@ func TestClient_SaveAfterPause_ChangesNothing(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The write succeeds, but its response is lost, and so is the lock before the client can confirm it.
+func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	sidecar := &real{t, chaos.Start(t, 1).Nodes[0]}
+	var dropped sync.Map // names of the locks whose response was dropped
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: sidecar.API})
+	proxy.ErrorLog = log.New(io.Discard, "", 0)
+	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if r.Request.Method != http.MethodPut || r.StatusCode != http.StatusOK {
+			return nil
+		}
+		dropped.Store(path.Base(r.Request.URL.Path), true)
+		return errors.New("response dropped")
+	}
+	relay := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, retry := dropped.Load(path.Base(r.URL.Path)); retry && r.Method == http.MethodPut {
+			panic(http.ErrAbortHandler)
+		}
+		_ = http.NewResponseController(w).EnableFullDuplex() // pipelines need it
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(func() {
+		relay.CloseClientConnections()
+		relay.Close()
+	})
+
+	for _, p := range startAll(t, relay.URL) {
+		lock := p.lock("unknown")
+		p.take("a", lock, ttl)
+		token, err := strconv.ParseUint(p.await("a", "in").more, 10, 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.do("save", "a", "04")
+		chaos.Until(t, answerWithin, "the value is written", func() error {
+			if _, ok := dropped.Load(lock); !ok {
+				return errors.New("no write has succeeded")
+			}
+			return nil
+		})
+		sidecar.forceRelease(lock, token)
+		if message := p.await("a", "save-failed").more; !strings.Contains(message, "may have") {
+			t.Errorf("%s: save failed with %q, want an unknown outcome", p.name, message)
+		}
+	}
 }
 
 // wantSavedWith fails the test unless the last write of a value had this token. Without one, a former holder
