@@ -10,7 +10,7 @@ type event string
 const (
 	onWrite     event = "entries are on disk, and not acknowledged yet"
 	onRestore   event = "a snapshot was loaded"
-	onGrant     event = "a lock was onGrant, at the Raft leader"
+	onGrant     event = "a lock was granted, at the Raft leader"
 	onLeader    event = "another Raft leader is known"
 	onPromotion event = "a spare is to become a voter"
 	onDemotion  event = "a voter is to become a spare"

@@ -77,7 +77,8 @@ func newGroup(t *testing.T, s sidecars, url, other string) *group {
 func (g *group) rival(name string, lead bool) <-chan time.Time {
 	g.t.Helper()
 	granted, queued := make(chan time.Time, 1), make(chan struct{})
-	o := client.HoldOptions{OnQueued: func(int) { sync.OnceFunc(func() { close(queued) })() }}
+	signalQueued := sync.OnceFunc(func() { close(queued) })
+	o := client.HoldOptions{OnQueued: func(int) { signalQueued() }}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	type held interface {
 		Release(ctx context.Context) error

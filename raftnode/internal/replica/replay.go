@@ -43,7 +43,7 @@ func (r *Replica) CatchingUp(relayed bool) bool {
 		return false
 	case m.Applied() < m.Committed():
 		return true
-	case relayed && !r.Replaying():
+	case relayed:
 		return false
 	}
 	_, since, heard := m.fresh.target()
