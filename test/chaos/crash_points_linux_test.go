@@ -135,7 +135,7 @@ func readDir(t *testing.T, dir string) onDisk {
 			}
 			for _, c := range entry.Commands {
 				if c.Op == lease.OpConfigure {
-					o.floor = max(o.floor, c.Token)
+					o.floor = max(o.floor, c.MinToken)
 				}
 			}
 		}
