@@ -1,9 +1,8 @@
-// Package api defines the JSON of sidelock's HTTP API: the answers, the lines of its streams, and
-// the error codes.
+// Package api defines the JSON types of the sidelock HTTP API: response bodies, stream messages and error codes.
 //
-// The types follow the schemas of openapi.yaml, and a test compares them. If a type serves several
-// schemas, its comment names them. A pointer marks a field that may be null, or that may be absent
-// if zero is a valid value. To call a sidecar from Go, use [Client] in package client.
+// The types mirror the schemas in openapi.yaml, and a test checks that they match. If a type covers several schemas,
+// its comment lists them. A pointer field is either nullable, or optional with zero as a valid value. To call a
+// sidecar from Go, use [Client] in package client.
 //
 // [Client]: https://pkg.go.dev/github.com/sidelock/sidelock/client#Client
 package api
@@ -22,14 +21,14 @@ func OpenAPI() []byte { return openAPI }
 // Milliseconds is a duration in whole milliseconds.
 type Milliseconds uint64
 
-// MillisecondsOf converts d. It rounds down, so that it never overstates a remaining time. A
-// negative d gives 0.
+// MillisecondsOf converts d to Milliseconds. It rounds down so that a remaining time is never overstated, and returns
+// 0 if d is negative.
 func MillisecondsOf(d time.Duration) Milliseconds { return Milliseconds(max(0, d.Milliseconds())) }
 
-// longest is 100 years, which fits into a time.Duration.
-const longest Milliseconds = 100 * 365 * 24 * 60 * 60 * 1000
+// maxMilliseconds is 100 years, which fits in a time.Duration.
+const maxMilliseconds Milliseconds = 100 * 365 * 24 * 60 * 60 * 1000
 
-// Duration returns m as a time.Duration, at most 100 years.
+// Duration returns m as a time.Duration, capped at 100 years.
 func (m Milliseconds) Duration() time.Duration {
-	return time.Duration(min(m, longest)) * time.Millisecond
+	return time.Duration(min(m, maxMilliseconds)) * time.Millisecond
 }

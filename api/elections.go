@@ -2,7 +2,7 @@ package api
 
 import "time"
 
-// Candidacy is the answer to a campaign or its renewal.
+// Candidacy is the response to a campaign or its renewal.
 type Candidacy struct {
 	Name     string       `json:"name"`
 	State    string       `json:"state"` // leading, standby
@@ -12,11 +12,11 @@ type Candidacy struct {
 	Token    *uint64      `json:"token"` // null for a standby
 	TTL      Milliseconds `json:"ttl_ms"`
 	ValidFor Milliseconds `json:"valid_for_ms"`
-	Position int          `json:"position"` // in the queue, from 1; 0 for the leader
+	Position int          `json:"position"` // 1-based queue position; zero for the leader
 }
 
-// Election is the state of an election. In a list (schema ElectionSummary) it has the number of
-// candidates instead of the candidates.
+// Election is the state of an election. In a list (schema ElectionSummary), it carries the number of candidates
+// instead of the candidates themselves.
 type Election struct {
 	Name           string      `json:"name"`
 	Leader         *Leader     `json:"leader"`
@@ -27,8 +27,8 @@ type Election struct {
 	Staleness time.Duration `json:"-"` // see [Lock]
 }
 
-// ElectionList is a page of elections. Next is the parameter after for the next page, or null on
-// the last page.
+// ElectionList is one page of elections. Next is the value of the "after" parameter for the next page, or null on the
+// last page.
 type ElectionList struct {
 	Elections []Election `json:"elections"`
 	Next      *string    `json:"next"`
@@ -46,7 +46,7 @@ type Leader struct {
 	Ended string `json:"ended,omitzero"` // see [Holder]
 }
 
-// Candidate is a candidate that waits for the lead.
+// Candidate is a candidate that is waiting to become the leader.
 type Candidate struct {
 	Owner    string            `json:"owner"`
 	Value    string            `json:"value"`
@@ -55,10 +55,10 @@ type Candidate struct {
 	ViaNode  string            `json:"via_node"`
 }
 
-// Leading is the answer to /health/leader/NAME on the sidecar through which the leader campaigned.
+// Leading is the response to /health/leader/NAME on the sidecar through which the leader campaigned.
 type Leading struct {
 	Name     string       `json:"name"`
-	Leading  bool         `json:"leading"` // true
+	Leading  bool         `json:"leading"` // always true
 	Token    uint64       `json:"token"`
 	ValidFor Milliseconds `json:"valid_for_ms"`
 }

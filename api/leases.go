@@ -1,6 +1,6 @@
 package api
 
-// LeaseGrant is the answer to the creation or renewal of a lease.
+// LeaseGrant is the response to creating or renewing a lease.
 type LeaseGrant struct {
 	Lease    string       `json:"lease"`
 	Owner    string       `json:"owner"`
@@ -20,34 +20,35 @@ type Lease struct {
 	Places
 }
 
-// LeaseReleased is the answer to the release of a lease.
+// LeaseReleased is the response to releasing a lease.
 type LeaseReleased struct {
 	Lease string `json:"lease"`
-	State string `json:"state"` // released
+	State string `json:"state"` // always "released"
 }
 
-// Places are the names that a lease holds or waits for. They are part of [Lease] and [LeaseGrant].
+// Places lists a lease's claims: the resources that it holds or is waiting for. It is embedded in [Lease] and
+// [LeaseGrant].
 type Places struct {
 	Locks     []Held  `json:"locks"`
 	Elections []Held  `json:"elections"`
 	Waits     []Waits `json:"waits"`
 }
 
-// Held is a name that a lease holds.
+// Held is a resource that a lease holds.
 type Held struct {
 	Name  string `json:"name"`
 	Token uint64 `json:"token"`
 }
 
-// Waits is a name that a lease waits for.
+// Waits is a resource that a lease is waiting for.
 type Waits struct {
 	Kind     string `json:"kind"` // lock, election
 	Name     string `json:"name"`
-	Position int    `json:"position,omitzero"` // in the queue, from 1; only in the answer to GET
+	Position int    `json:"position,omitzero"` // 1-based queue position; set only in responses to GET
 }
 
-// ClientList lists the holds and waiting requests that one sidecar keeps for its clients, and the
-// holds that it lost recently.
+// ClientList lists the holds and waiting requests that one sidecar maintains for its clients, along with recently
+// lost holds.
 type ClientList struct {
 	Clients    []ConnectedClient `json:"clients"`
 	Total      int               `json:"total"`
@@ -61,23 +62,23 @@ type ConnectedClient struct {
 	Name     string        `json:"name"`
 	Owner    string        `json:"owner"`
 	State    string        `json:"state"`  // held, leading, queued, standby
-	Stream   bool          `json:"stream"` // false: a waiting request
+	Stream   bool          `json:"stream"` // false for a waiting request
 	Position int           `json:"position"`
 	Token    *uint64       `json:"token"`
 	TTL      Milliseconds  `json:"ttl_ms"`
-	ValidFor *Milliseconds `json:"valid_for_ms"` // null while it waits
+	ValidFor *Milliseconds `json:"valid_for_ms"` // null while waiting
 	Jeopardy bool          `json:"jeopardy"`
-	Reason   *string       `json:"reason"` // the error code of the last renewal, if that failed
+	Reason   *string       `json:"reason"` // error code of the last renewal, if it failed
 }
 
-// Loss is a lost hold.
+// Loss describes a lost hold.
 type Loss struct {
 	Kind       string       `json:"kind"` // lock, election
 	Name       string       `json:"name"`
 	Owner      string       `json:"owner"`
 	Token      uint64       `json:"token"`
 	Reason     string       `json:"reason"`
-	Why        *string      `json:"why"`         // given with a forced release, or why the lease was not renewed
-	NotRenewed *string      `json:"not_renewed"` // the error code of the last renewal, if that failed
+	Why        *string      `json:"why"`         // message of a forced release, or why the lease was not renewed
+	NotRenewed *string      `json:"not_renewed"` // error code of the last renewal, if it failed
 	LostAgo    Milliseconds `json:"lost_ago_ms"`
 }

@@ -1,30 +1,30 @@
 package api
 
-// ProblemType is the prefix of the type of every [Problem]. The code follows it. The type is an
-// identifier and not an address.
+// ProblemType is the prefix of the Type of every [Problem], and is followed by the error code. The type is an
+// identifier, not a URL that can be fetched.
 const ProblemType = "urn:sidelock:problem:"
 
 // Problem is the body of an error response, a problem document (RFC 9457).
 type Problem struct {
 	Type        string        `json:"type"`
-	Code        string        `json:"code"` // one of the constants of this package
+	Code        string        `json:"code"` // one of the error code constants
 	Title       string        `json:"title"`
 	Status      int           `json:"status"`
 	Retryable   bool          `json:"retryable"`
 	Detail      string        `json:"detail"`
 	Param       string        `json:"param,omitzero"`
-	Lease       string        `json:"lease,omitzero"` // lease ID for repeating the call
+	Lease       string        `json:"lease,omitzero"` // lease ID with which to retry the request
 	QueueLength *int          `json:"queue_length,omitzero"`
 	Holders     []Holder      `json:"holders,omitzero"`
-	Reason      string        `json:"reason,omitzero"` // why the lease ended
+	Reason      string        `json:"reason,omitzero"` // why the lease is no longer valid
 	EndedAgo    *Milliseconds `json:"ended_ago_ms,omitzero"`
-	Why         string        `json:"why,omitzero"`     // the reason given with a forced release
-	Version     uint64        `json:"version,omitzero"` // of the value that has changed; 0: there is none
-	// Deleted reports that the value was deleted during the caller's grant. Version is then that of the deletion.
+	Why         string        `json:"why,omitzero"`     // message given with a forced release
+	Version     uint64        `json:"version,omitzero"` // current version after a version mismatch; zero if there is no value
+	// Deleted reports that the value was deleted during the caller's grant. Version then identifies the deletion.
 	Deleted bool `json:"deleted,omitzero"`
 }
 
-// The error codes. openapi.yaml lists the HTTP status of each code.
+// Error codes. openapi.yaml lists the HTTP status of each.
 const (
 	InvalidRequest       = "invalid_request"
 	InvalidName          = "invalid_name"
@@ -75,12 +75,12 @@ const (
 	NotReady             = "not_ready"
 	Draining             = "draining"
 	NotLeading           = "not_leading"
-	OutcomeUnknown       = "outcome_unknown" // repeat the call with the same lease
+	OutcomeUnknown       = "outcome_unknown" // retry the request with the same lease ID
 )
 
-// Index is the answer to GET /.
+// Index is the response to GET /.
 type Index struct {
-	Service string `json:"service"` // sidelock
+	Service string `json:"service"` // always "sidelock"
 	Version string `json:"version"`
 	Node    string `json:"node"`
 	Docs    string `json:"docs"`
@@ -88,20 +88,20 @@ type Index struct {
 	Calls   []Call `json:"calls"`
 }
 
-// Call is one call of the API.
+// Call describes one API endpoint.
 type Call struct {
 	Method string   `json:"method"`
 	Path   string   `json:"path"`
 	Does   string   `json:"does"`
-	Params []string `json:"params"` // that the sidecar knows
+	Params []string `json:"params"` // parameters that the sidecar accepts
 }
 
-// Live is the answer to /livez.
+// Live is the response to /livez.
 type Live struct {
-	Live bool `json:"live"` // true
+	Live bool `json:"live"` // always true
 }
 
-// Ready is the answer to /readyz.
+// Ready is the response to /readyz.
 type Ready struct {
-	Ready bool `json:"ready"` // true
+	Ready bool `json:"ready"` // always true
 }

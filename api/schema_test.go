@@ -15,8 +15,8 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// types has the Go type of each schema of an answer.
-var types = map[string]any{
+// goTypes maps each response schema to its Go type.
+var goTypes = map[string]any{
 	"LockGrant": api.LockGrant{}, "Released": api.Released{}, "Forced": api.Forced{},
 	"Lock": api.Lock{}, "LockSummary": api.Lock{}, "LockList": api.LockList{}, "Holder": api.Holder{}, "HolderDetail": api.Holder{},
 	"Waiter": api.Waiter{}, "Round": api.Round{}, "History": api.History{}, "Past": api.Past{},
@@ -48,7 +48,7 @@ type schema struct {
 
 type schemas map[string]schema
 
-func load(t *testing.T) schemas {
+func loadSchemas(t *testing.T) schemas {
 	t.Helper()
 	var d struct{ Components struct{ Schemas schemas } }
 	if err := yaml.Unmarshal(api.OpenAPI(), &d); err != nil {
@@ -57,18 +57,19 @@ func load(t *testing.T) schemas {
 	return d.Components.Schemas
 }
 
-func nameOf(ref string) string { return strings.TrimPrefix(ref, "#/components/schemas/") }
+func refName(ref string) string { return strings.TrimPrefix(ref, "#/components/schemas/") }
 
-// variants returns what s allows, with references followed. Events of later releases have no fields.
+// variants returns the alternatives that s allows, with references resolved. The variant for events of future
+// releases has no fields.
 func (all schemas) variants(s schema) (list []schema) {
 	switch {
 	case s.Ref != "":
-		return all.variants(all[nameOf(s.Ref)])
+		return all.variants(all[refName(s.Ref)])
 	case s.OneOf == nil && s.AnyOf == nil:
 		return []schema{s}
 	}
 	for _, one := range slices.Concat(s.OneOf, s.AnyOf) {
-		if nameOf(one.Ref) != "LaterEvent" {
+		if refName(one.Ref) != "LaterEvent" {
 			list = append(list, all.variants(one)...)
 		}
 	}
@@ -94,41 +95,41 @@ func (all schemas) kinds(s schema) (kinds []string) {
 	return slices.Compact(kinds)
 }
 
-type field struct {
+type jsonField struct {
 	of       reflect.Type
 	optional bool
 }
 
-// fields returns the JSON fields of a struct by name. Those of an embedded pointer may be missing.
-func fields(t reflect.Type, optional bool) map[string]field {
-	all := map[string]field{}
+// jsonFields returns the JSON fields of a struct by name. The fields of an embedded pointer are optional.
+func jsonFields(t reflect.Type, optional bool) map[string]jsonField {
+	all := map[string]jsonField{}
 	for i := range t.NumField() {
 		f := t.Field(i)
 		switch {
 		case f.Tag.Get("json") == "-":
 		case !f.Anonymous:
 			name, option, _ := strings.Cut(f.Tag.Get("json"), ",")
-			all[name] = field{f.Type, optional || option == "omitzero"}
+			all[name] = jsonField{f.Type, optional || option == "omitzero"}
 		case f.Type.Kind() == reflect.Pointer:
-			maps.Copy(all, fields(f.Type.Elem(), true))
+			maps.Copy(all, jsonFields(f.Type.Elem(), true))
 		default:
-			maps.Copy(all, fields(f.Type, optional))
+			maps.Copy(all, jsonFields(f.Type, optional))
 		}
 	}
 	return all
 }
 
 func TestTypes_MatchSchemas(t *testing.T) {
-	all := load(t)
+	all := loadSchemas(t)
 	served := map[reflect.Type][]schema{}
-	for name, value := range types {
+	for name, value := range goTypes {
 		if _, known := all[name]; !known {
 			t.Errorf("openapi.yaml has no schema %s", name)
 		}
 		served[reflect.TypeOf(value)] = append(served[reflect.TypeOf(value)], all.variants(all[name])...)
 	}
 	for of, variants := range served {
-		got := fields(of, false)
+		got := jsonFields(of, false)
 		for name, f := range got {
 			required := true
 			var property *schema
@@ -157,8 +158,8 @@ func TestTypes_MatchSchemas(t *testing.T) {
 	}
 }
 
-// compare holds the type of a field, or of the items of an array, against its schema.
-func (all schemas) compare(t *testing.T, at string, s schema, f field) {
+// compare checks the type of a field, or of an array's items, against its schema.
+func (all schemas) compare(t *testing.T, at string, s schema, f jsonField) {
 	t.Helper()
 	kinds := all.kinds(s)
 	of, pointer := f.of, f.of.Kind() == reflect.Pointer
@@ -186,29 +187,28 @@ func (all schemas) compare(t *testing.T, at string, s schema, f field) {
 	}
 	switch {
 	case kind == "array":
-		all.compare(t, at+"[]", *s.Items, field{of: of.Elem()})
-	case kind == "object" && of.Kind() == reflect.Struct && reflect.TypeOf(types[nameOf(s.Ref)]) != of:
-		t.Errorf("%s is %s in the type and %s in the schema", at, of, nameOf(s.Ref))
+		all.compare(t, at+"[]", *s.Items, jsonField{of: of.Elem()})
+	case kind == "object" && of.Kind() == reflect.Struct && reflect.TypeOf(goTypes[refName(s.Ref)]) != of:
+		t.Errorf("%s is %s in the type and %s in the schema", at, of, refName(s.Ref))
 	}
 }
 
-func TestSchemas_OfAnswers_HaveTypes(t *testing.T) {
+func TestResponseSchemas_HaveGoTypes(t *testing.T) {
 	requests := regexp.MustCompile(`(?m)^      requestBody:\n(?:        .*\n)*`).FindAll(api.OpenAPI(), -1)
-	for name, s := range load(t) {
+	for name, s := range loadSchemas(t) {
 		asked := slices.ContainsFunc(requests, func(r []byte) bool {
 			return strings.Contains(string(r), "schemas/"+name+"'")
 		})
-		if _, typed := types[name]; !typed && !asked && s.Properties != nil {
+		if _, typed := goTypes[name]; !typed && !asked && s.Properties != nil {
 			t.Errorf("the schema %s has no type in this package", name)
 		}
 	}
 }
 
-// TestSchemas_OfAnswers_MayGrow: clients that are made from the description must accept the answers of
-// later releases.
-func TestSchemas_OfAnswers_MayGrow(t *testing.T) {
-	all := load(t)
-	for name := range types {
+// Clients generated from the OpenAPI description must accept the responses of future releases.
+func TestResponseSchemas_AreForwardCompatible(t *testing.T) {
+	all := loadSchemas(t)
+	for name := range goTypes {
 		for _, v := range all.variants(all[name]) {
 			if v.Additional != nil {
 				t.Errorf("%s allows no further fields", name)
@@ -222,7 +222,7 @@ func TestSchemas_OfAnswers_MayGrow(t *testing.T) {
 	}
 }
 
-func TestErrorCodes_MatchDescription(t *testing.T) {
+func TestErrorCodes_MatchOpenAPI(t *testing.T) {
 	source, err := os.ReadFile("problem.go")
 	if err != nil {
 		t.Fatal(err)

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// outage is how long a group could not serve after each of several kills of its Raft leader.
-type outage struct {
+// failoverResult summarizes how long a cluster was unavailable over several kills of its Raft leader.
+type failoverResult struct {
 	Nodes   int     `json:"nodes"`
 	Clients int     `json:"clients"`
 	Trials  int     `json:"trials"`
@@ -22,59 +22,58 @@ type outage struct {
 	Worst   float64 `json:"worst_ms"`
 }
 
-const outageHeader = "failover   nodes   clients    trials    median ms    p90 ms    worst ms"
+const failoverHeader = "failover   nodes   clients    trials    median ms    p90 ms    worst ms"
 
-func (o outage) String() string {
+func (o failoverResult) String() string {
 	return fmt.Sprintf("%-10s %5d  %8d  %8d  %11.1f  %8.1f  %10.1f",
 		"", o.Nodes, o.Clients, o.Trials, o.Median, o.P90, o.Worst)
 }
 
-// settle is the pause between a return of the killed node and the next kill.
-const settle = 300 * time.Millisecond
+// killInterval is the pause between the recovery of the killed node and the next kill.
+const killInterval = 300 * time.Millisecond
 
-// measureOutage kills the Raft leader with SIGKILL o.failover times. It measures the time from each
-// kill to the answer of the first successful acquire through a survivor. Meanwhile, clients acquire
-// and release locks through all nodes.
-func measureOutage(ctx context.Context, g *group, o options, clients int) (outage, error) {
+// measureFailover kills the Raft leader with SIGKILL o.failover times and measures the time from each kill to the
+// first successful acquire through a surviving node. Meanwhile, clients acquire and release locks through all nodes.
+func measureFailover(ctx context.Context, cl *cluster, o options, clients int) (failoverResult, error) {
 	loading, stop := context.WithCancel(ctx)
 	var load sync.WaitGroup
 	defer load.Wait()
 	defer stop()
 	for i := range clients {
-		load.Go(func() { g.keepBusy(loading, i) })
+		load.Go(func() { cl.generateLoad(loading, i) })
 	}
 	var gaps []time.Duration
 	for trial := range o.failover {
-		rest(ctx, settle)
-		leader, err := g.leader()
+		sleep(ctx, killInterval)
+		leader, err := cl.leader()
 		if err != nil {
-			return outage{}, err
+			return failoverResult{}, err
 		}
-		survivor := g.api[(leader+1+trial%(o.nodes-1))%o.nodes]
+		survivor := cl.api[(leader+1+trial%(o.nodes-1))%o.nodes]
 		killed := time.Now()
-		if err := g.nodes[leader].Process.Signal(syscall.SIGKILL); err != nil {
-			return outage{}, err
+		if err := cl.nodes[leader].Process.Signal(syscall.SIGKILL); err != nil {
+			return failoverResult{}, err
 		}
 		if err := acquireOnce(ctx, survivor, fmt.Sprintf("trial-%d", trial)); err != nil {
-			return outage{}, err
+			return failoverResult{}, err
 		}
 		gaps = append(gaps, time.Since(killed))
-		g.nodes[leader].Wait()
-		if err := g.start(leader); err != nil {
-			return outage{}, err
+		cl.nodes[leader].Wait()
+		if err := cl.start(leader); err != nil {
+			return failoverResult{}, err
 		}
-		if err := g.waitReady(ctx); err != nil {
-			return outage{}, err
+		if err := cl.waitReady(ctx); err != nil {
+			return failoverResult{}, err
 		}
 	}
 	slices.Sort(gaps)
 	at := func(i int) float64 { return float64(gaps[i].Microseconds()) / 1000 }
 	n := len(gaps)
-	return outage{Nodes: o.nodes, Clients: clients, Trials: n,
+	return failoverResult{Nodes: o.nodes, Clients: clients, Trials: n,
 		Median: at(n / 2), P90: at(n * 9 / 10), Worst: at(n - 1)}, nil
 }
 
-// acquireOnce acquires a free lock, and tries again at once after a refusal.
+// acquireOnce acquires a free lock, retrying immediately whenever the request is rejected.
 func acquireOnce(ctx context.Context, addr, name string) error {
 	for ctx.Err() == nil {
 		c, err := dial(addr)
@@ -93,13 +92,12 @@ func acquireOnce(ctx context.Context, addr, name string) error {
 	return ctx.Err()
 }
 
-// keepBusy acquires and releases a lock until ctx ends. It goes on at the next node after a
-// failure.
-func (g *group) keepBusy(ctx context.Context, number int) {
+// generateLoad acquires and releases a lock until ctx is done. After an error it fails over to the next node.
+func (cl *cluster) generateLoad(ctx context.Context, number int) {
 	for node := number; ctx.Err() == nil; node++ {
-		conn, err := dial(g.api[node%len(g.api)])
+		conn, err := dial(cl.api[node%len(cl.api)])
 		if err != nil {
-			rest(ctx, 10*time.Millisecond)
+			sleep(ctx, 10*time.Millisecond)
 			continue
 		}
 		c := &client{conn: conn, number: number}
@@ -110,20 +108,20 @@ func (g *group) keepBusy(ctx context.Context, number int) {
 	}
 }
 
-// runFailover prints one row for each size of the group and each number of clients.
+// runFailover prints one row for each combination of cluster size and client count.
 func runFailover(ctx context.Context, o options) error {
 	if !o.json {
-		fmt.Println(outageHeader)
+		fmt.Println(failoverHeader)
 	}
-	for _, o.nodes = range o.sizes {
-		g, err := startGroup(ctx, o.nodes, o.timing)
+	for _, o.nodes = range o.clusterSizes {
+		cl, err := startCluster(ctx, o.nodes, o.timing)
 		if err != nil {
 			return err
 		}
 		for _, clients := range o.clients {
-			r, err := measureOutage(ctx, g, o, clients)
+			r, err := measureFailover(ctx, cl, o, clients)
 			if err != nil {
-				g.stop()
+				cl.stop()
 				return err
 			}
 			if o.json {
@@ -135,7 +133,7 @@ func runFailover(ctx context.Context, o options) error {
 				return err
 			}
 		}
-		g.stop()
+		cl.stop()
 	}
 	return nil
 }

@@ -9,40 +9,41 @@ import (
 	"time"
 )
 
-// settled is the age of an idle group. A new one looks for other sidecars, and adds its voters.
-const settled = 10 * time.Second
+// idleWarmup is how long a new cluster takes to become idle. Until then it is still discovering nodes and adding
+// voters.
+const idleWarmup = 10 * time.Second
 
-// measureIdle lets the group rest, and reports its processor time for each second.
-func measureIdle(ctx context.Context, g *group, o options) result {
-	rest(ctx, settled)
-	before := g.cpu()
-	rest(ctx, o.duration)
-	return result{Work: o.work, Nodes: o.nodes, NodeCPU: float64((g.cpu() - before).Microseconds()) / o.duration.Seconds(),
-		Memory: float64(g.memory()) / float64(o.nodes)}
+// measureIdle reports the CPU time per second and the memory per node of a cluster without load.
+func measureIdle(ctx context.Context, cl *cluster, o options) result {
+	sleep(ctx, idleWarmup)
+	before := cl.cpuTime()
+	sleep(ctx, o.duration)
+	return result{Work: o.work, Nodes: o.nodes, NodeCPU: float64((cl.cpuTime() - before).Microseconds()) / o.duration.Seconds(),
+		Memory: float64(cl.memory()) / float64(o.nodes)}
 }
 
 // measureHeld acquires o.leases locks and reports how much memory each of them takes on each node.
-func measureHeld(g *group, o options, clients int) (result, error) {
-	before := g.memory()
-	l := &load{}
+func measureHeld(cl *cluster, o options, clients int) (result, error) {
+	before := cl.memory()
+	l := &loadRun{}
 	for i := range clients {
-		c, err := dial(g.api[i%len(g.api)])
+		c, err := dial(cl.api[i%len(cl.api)])
 		if err != nil {
 			return result{}, err
 		}
 		defer c.Close()
 		l.clients = append(l.clients, &client{conn: c, number: i})
 	}
-	if err := l.each(func(c *client) error { return holdShare(c, o, clients) }); err != nil {
+	if err := l.forEachClient(func(c *client) error { return acquireShare(c, o, clients) }); err != nil {
 		return result{}, err
 	}
 	return result{Work: o.work, Nodes: o.nodes, Clients: clients, Count: o.leases,
-		Memory: float64(g.memory()-before) / float64(o.nodes) / float64(o.leases)}, nil
+		Memory: float64(cl.memory()-before) / float64(o.nodes) / float64(o.leases)}, nil
 }
 
-// memory returns the resident memory of all nodes in bytes, by /proc; zero where there is none.
-func (g *group) memory() (total int64) {
-	for _, n := range g.nodes {
+// memory returns the total resident memory of all nodes in bytes, or zero if the system has no /proc.
+func (cl *cluster) memory() (total int64) {
+	for _, n := range cl.nodes {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.Process.Pid))
 		if err != nil {
 			continue

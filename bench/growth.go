@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// point is one measurement of how a cost grows.
-type point struct {
-	Of    string  `json:"of"` // what there is more and more of: locks, sidecars or waiters
+// dataPoint is one measurement of a cost at a given scale.
+type dataPoint struct {
+	Of    string  `json:"of"` // the scaled quantity: locks, sidecars or waiters
 	Count int     `json:"count"`
 	Cost  string  `json:"cost"`
 	Value float64 `json:"value"`
 }
 
-// The counts that are measured.
+// The scales at which costs are measured.
 var (
 	lockCounts    = []int{1, 10, 100, 1_000, 10_000, 100_000, 1_000_000}
 	sidecarCounts = []int{1, 3, 5, 10, 20, 50}
@@ -26,17 +26,17 @@ var (
 )
 
 const (
-	growthRun   = 5 * time.Second
-	holders     = 128  // clients that acquire the locks
-	waitersEach = 1500 // connections that one address may have at a sidecar
+	growthRunDuration = 5 * time.Second
+	preloadClients    = 128  // clients that acquire the locks
+	waitersPerSidecar = 1500 // connections that one address may open to a sidecar
 )
 
 // runGrowth measures how costs grow with the number of locks, of sidecars, and of waiters for one
 // lock.
 func runGrowth(ctx context.Context, o options) error {
-	o.duration, o.warmup, o.via = growthRun, time.Second, "all"
-	for _, grow := range []func(context.Context, options, func(point)) error{growLocks, growSidecars, growWaiters} {
-		err := grow(ctx, o, func(p point) {
+	o.duration, o.warmup, o.via = growthRunDuration, time.Second, "all"
+	for _, grow := range []func(context.Context, options, func(dataPoint)) error{scaleLocks, scaleSidecars, scaleWaiters} {
+		err := grow(ctx, o, func(p dataPoint) {
 			if o.json {
 				_ = json.NewEncoder(os.Stdout).Encode(p)
 			} else {
@@ -50,56 +50,57 @@ func runGrowth(ctx context.Context, o options) error {
 	return nil
 }
 
-// measureAll is measure, but fails if a request does: what succeeds beside it would say too little.
-func measureAll(ctx context.Context, g *group, o options, clients int) (result, error) {
-	r, err := measure(ctx, g, o, clients)
+// measureWithoutErrors is like measure, but fails if any request fails, because the remaining samples would not be
+// representative.
+func measureWithoutErrors(ctx context.Context, cl *cluster, o options, clients int) (result, error) {
+	r, err := measure(ctx, cl, o, clients)
 	if err == nil && r.Errors > 0 {
 		err = fmt.Errorf("%s with %d clients: %d requests failed, first: %s", o.work, clients, r.Errors, r.Error)
 	}
 	return r, err
 }
 
-func growLocks(ctx context.Context, o options, put func(point)) error {
-	g, err := startGroup(ctx, 3, o.timing)
+func scaleLocks(ctx context.Context, o options, emit func(dataPoint)) error {
+	cl, err := startCluster(ctx, 3, o.timing)
 	if err != nil {
 		return err
 	}
-	defer g.stop()
+	defer cl.stop()
 	held := 0
 	for _, count := range lockCounts {
-		if err := g.holdMore(held, count-1); err != nil { // the client below acquires one more
+		if err := cl.preloadLocks(held, count-1); err != nil { // the client below acquires one more
 			return err
 		}
 		held = count - 1
 		o.work = "acquire"
-		r, err := measureAll(ctx, g, o, 1)
+		r, err := measureWithoutErrors(ctx, cl, o, 1)
 		if err != nil {
 			return err
 		}
-		put(point{"locks", count, "acquire, median (ms)", r.P50})
-		put(point{"locks", count, "acquire, 99 % (ms)", r.P99})
-		put(point{"locks", count, "memory of a node (MiB)", float64(g.memory()) / 3 / (1 << 20)})
-		took, err := g.restartFollower(ctx)
+		emit(dataPoint{"locks", count, "acquire, median (ms)", r.P50})
+		emit(dataPoint{"locks", count, "acquire, 99 % (ms)", r.P99})
+		emit(dataPoint{"locks", count, "memory of a node (MiB)", float64(cl.memory()) / 3 / (1 << 20)})
+		took, err := cl.restartFollower(ctx)
 		if err != nil {
 			return err
 		}
-		put(point{"locks", count, "restart of a node (s)", took.Seconds()})
+		emit(dataPoint{"locks", count, "restart of a node (s)", took.Seconds()})
 	}
 	return nil
 }
 
-// holdMore acquires the locks from a number up to another one.
-func (g *group) holdMore(from, to int) error {
-	l := &load{}
-	for i := range min(holders, to-from) {
-		c, err := dial(g.api[i%len(g.api)])
+// preloadLocks acquires the locks numbered from (inclusive) through to (exclusive).
+func (cl *cluster) preloadLocks(from, to int) error {
+	l := &loadRun{}
+	for i := range min(preloadClients, to-from) {
+		c, err := dial(cl.api[i%len(cl.api)])
 		if err != nil {
 			return err
 		}
 		defer c.Close()
 		l.clients = append(l.clients, &client{conn: c, number: i})
 	}
-	return l.each(func(c *client) error {
+	return l.forEachClient(func(c *client) error {
 		for i := from + c.number; i < to; i += len(l.clients) {
 			if err := c.expect("acquire", http.MethodPost, fmt.Sprintf("/v1/locks/held-%d", i), "ttl=24h",
 				http.StatusCreated); err != nil {
@@ -110,60 +111,59 @@ func (g *group) holdMore(from, to int) error {
 	})
 }
 
-// restartFollower kills a node that is not the Raft leader and returns how long it takes from its
-// start until it is ready.
-func (g *group) restartFollower(ctx context.Context) (time.Duration, error) {
-	leader, err := g.leader()
+// restartFollower kills and restarts a follower, and returns the time from its start until it is ready.
+func (cl *cluster) restartFollower(ctx context.Context) (time.Duration, error) {
+	leader, err := cl.leader()
 	if err != nil {
 		return 0, err
 	}
-	n := (leader + 1) % len(g.nodes)
-	if err := g.nodes[n].Process.Signal(syscall.SIGKILL); err != nil {
+	n := (leader + 1) % len(cl.nodes)
+	if err := cl.nodes[n].Process.Signal(syscall.SIGKILL); err != nil {
 		return 0, err
 	}
-	_ = g.nodes[n].Wait()
-	began := time.Now()
-	if err := g.start(n); err != nil {
+	_ = cl.nodes[n].Wait()
+	start := time.Now()
+	if err := cl.start(n); err != nil {
 		return 0, err
 	}
-	err = g.waitReady(ctx)
-	return time.Since(began), err
+	err = cl.waitReady(ctx)
+	return time.Since(start), err
 }
 
-func growSidecars(ctx context.Context, o options, put func(point)) error {
+func scaleSidecars(ctx context.Context, o options, emit func(dataPoint)) error {
 	for _, count := range sidecarCounts {
-		g, err := startGroup(ctx, count, o.timing)
+		cl, err := startCluster(ctx, count, o.timing)
 		if err != nil {
 			return err
 		}
 		o.nodes = count
-		rest(ctx, 10*time.Second) // new sidecars look for one another more often
-		idle := measureIdle(ctx, g, o)
+		sleep(ctx, 10*time.Second) // new nodes run discovery more often
+		idle := measureIdle(ctx, cl, o)
 		o.work = "acquire"
-		r, err := measureAll(ctx, g, o, 1)
-		g.stop()
+		r, err := measureWithoutErrors(ctx, cl, o, 1)
+		cl.stop()
 		if err != nil {
 			return err
 		}
-		put(point{"sidecars", count, "acquire, median (ms)", r.P50})
-		put(point{"sidecars", count, "processor time of an idle one (ms/s)", idle.NodeCPU / 1000 / float64(count)})
+		emit(dataPoint{"sidecars", count, "acquire, median (ms)", r.P50})
+		emit(dataPoint{"sidecars", count, "processor time of an idle one (ms/s)", idle.NodeCPU / 1000 / float64(count)})
 	}
 	return nil
 }
 
-func growWaiters(ctx context.Context, o options, put func(point)) error {
+func scaleWaiters(ctx context.Context, o options, emit func(dataPoint)) error {
 	for _, count := range waiterCounts {
-		g, err := startGroup(ctx, max(3, (count+waitersEach-1)/waitersEach), o.timing)
+		cl, err := startCluster(ctx, max(3, (count+waitersPerSidecar-1)/waitersPerSidecar), o.timing)
 		if err != nil {
 			return err
 		}
 		o.work = "handover"
-		r, err := measureAll(ctx, g, o, count+1)
-		g.stop()
+		r, err := measureWithoutErrors(ctx, cl, o, count+1)
+		cl.stop()
 		if err != nil {
 			return err
 		}
-		put(point{"waiters", count, "hand-over of the lock (ms)", 1000 / r.PerSecond})
+		emit(dataPoint{"waiters", count, "hand-over of the lock (ms)", 1000 / r.PerSecond})
 	}
 	return nil
 }

@@ -14,25 +14,25 @@ import (
 )
 
 type options struct {
-	work     string
-	clients  []int
-	nodes    int
-	duration time.Duration
-	warmup   time.Duration
-	rate     int
-	leases   int
-	via      string
-	timing   string
-	json     bool
-	growth   bool
-	failover int
-	sizes    []int // of the groups, for failover
+	work         string
+	clients      []int
+	nodes        int
+	duration     time.Duration
+	warmup       time.Duration
+	rate         int
+	leases       int
+	via          string
+	timing       string
+	json         bool
+	growth       bool
+	failover     int
+	clusterSizes []int // used by -failover
 }
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	o, err := parse()
+	o, err := parseFlags()
 	if err == nil {
 		start := run
 		switch {
@@ -49,7 +49,7 @@ func main() {
 	}
 }
 
-func parse() (options, error) {
+func parseFlags() (options, error) {
 	var o options
 	clients := flag.String("clients", "1,64,256", "numbers of clients, one run each")
 	flag.StringVar(&o.work, "work", "acquire", "acquire, pipeline, lock, renew, read, handover, idle or hold")
@@ -68,9 +68,9 @@ func parse() (options, error) {
 	flag.Parse()
 	set := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })
-	o.sizes = []int{o.nodes}
+	o.clusterSizes = []int{o.nodes}
 	if o.failover > 0 && !set["nodes"] {
-		o.sizes = []int{3, 5}
+		o.clusterSizes = []int{3, 5}
 	}
 	if o.failover > 0 && !set["clients"] {
 		*clients = "0,64"
@@ -82,30 +82,30 @@ func parse() (options, error) {
 		}
 		o.clients = append(o.clients, n)
 	}
-	if works[o.work] == nil && o.work != "idle" && o.work != "hold" {
+	if workloads[o.work] == nil && o.work != "idle" && o.work != "hold" {
 		return o, fmt.Errorf("-work %q: acquire, pipeline, lock, renew, read, handover, idle or hold", o.work)
 	}
 	return o, nil
 }
 
 func run(ctx context.Context, o options) error {
-	g, err := startGroup(ctx, o.nodes, o.timing)
+	cl, err := startCluster(ctx, o.nodes, o.timing)
 	if err != nil {
 		return err
 	}
-	defer g.stop()
+	defer cl.stop()
 	if !o.json {
-		fmt.Println(header)
+		fmt.Println(resultHeader)
 	}
 	for _, clients := range o.clients {
 		var r result
 		switch o.work {
 		case "idle":
-			r = measureIdle(ctx, g, o)
+			r = measureIdle(ctx, cl, o)
 		case "hold":
-			r, err = measureHeld(g, o, clients)
+			r, err = measureHeld(cl, o, clients)
 		default:
-			r, err = measure(ctx, g, o, clients)
+			r, err = measure(ctx, cl, o, clients)
 		}
 		if err != nil {
 			return err

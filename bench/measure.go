@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// result is one row.
+// result is one row of output.
 type result struct {
 	Work      string  `json:"work"`
 	Nodes     int     `json:"nodes"`
@@ -24,13 +24,13 @@ type result struct {
 	Max       float64 `json:"max_ms"`
 	NodeCPU   float64 `json:"nodes_cpu_us"`
 	DriverCPU float64 `json:"driver_cpu_us"`
-	Memory    float64 `json:"memory_bytes,omitempty"` // resident: idle, of a node; hold, for each lock
+	Memory    float64 `json:"memory_bytes,omitempty"` // resident; per node for idle, per lock for hold
 	Count     int     `json:"count"`
 	Errors    int64   `json:"errors"`
 	Error     string  `json:"first_error,omitempty"`
 }
 
-const header = "work       nodes  via       clients       /s    p50 ms    p99 ms    max ms  node µs  driver µs   errors"
+const resultHeader = "work       nodes  via       clients       /s    p50 ms    p99 ms    max ms  node µs  driver µs   errors"
 
 func (r result) String() string {
 	s := fmt.Sprintf("%-10s %5d  %-8s %8d %8.0f  %8.2f  %8.2f  %8.2f  %7.0f  %9.0f  %7d", r.Work, r.Nodes, r.Via,
@@ -42,27 +42,27 @@ func (r result) String() string {
 	return s
 }
 
-// load is one run with a number of clients.
-type load struct {
-	work    *work
-	clients []*client
-	gap     time.Duration // between two requests of one client; 0: closed loop
+// loadRun is one run of a workload with a fixed number of clients.
+type loadRun struct {
+	work     *workload
+	clients  []*client
+	interval time.Duration // between a client's requests; 0 means closed loop
 
 	counting atomic.Bool
 	errors   atomic.Int64
-	first    atomic.Pointer[error]
+	firstErr atomic.Pointer[error]
 }
 
-func measure(ctx context.Context, g *group, o options, clients int) (result, error) {
-	addrs, err := g.choose(o.via)
+func measure(ctx context.Context, cl *cluster, o options, clients int) (result, error) {
+	addrs, err := cl.targetAddrs(o.via)
 	if err != nil {
 		return result{}, err
 	}
-	l := &load{work: works[o.work]}
+	l := &loadRun{work: workloads[o.work]}
 	if o.rate > 0 {
-		l.gap = time.Duration(clients) * time.Second / time.Duration(o.rate)
+		l.interval = time.Duration(clients) * time.Second / time.Duration(o.rate)
 	}
-	sidecars := make([]shared, len(addrs))
+	sidecars := make([]sharedConns, len(addrs))
 	for i := range clients {
 		c, err := dial(addrs[i%len(addrs)])
 		if err != nil {
@@ -73,24 +73,24 @@ func measure(ctx context.Context, g *group, o options, clients int) (result, err
 			shared: &sidecars[i%len(addrs)]})
 	}
 	if l.work.prepare != nil {
-		if err := l.each(func(c *client) error { return l.work.prepare(c, o, clients) }); err != nil {
+		if err := l.forEachClient(func(c *client) error { return l.work.prepare(c, o, clients) }); err != nil {
 			return result{}, fmt.Errorf("prepare: %w", err)
 		}
 	}
-	samples, nodes, driver, took := l.run(ctx, g, o)
+	samples, nodes, driver, took := l.run(ctx, cl, o)
 	if err := ctx.Err(); err != nil {
 		return result{}, err
 	}
 	r := result{Work: o.work, Nodes: o.nodes, Via: o.via, Clients: clients, Rate: o.rate, Count: len(samples),
 		Errors: l.errors.Load()}
 	r.fill(samples, nodes, driver, took)
-	if first := l.first.Load(); first != nil {
+	if first := l.firstErr.Load(); first != nil {
 		r.Error = (*first).Error()
 	}
-	return r, l.each(tidy)
+	return r, l.forEachClient(releaseAll)
 }
 
-func (l *load) each(do func(*client) error) error {
+func (l *loadRun) forEachClient(do func(*client) error) error {
 	errs := make([]error, len(l.clients))
 	var wg sync.WaitGroup
 	for i, c := range l.clients {
@@ -100,45 +100,46 @@ func (l *load) each(do func(*client) error) error {
 	return errors.Join(errs...)
 }
 
-// run drives the load and returns the latencies of the counted part.
-func (l *load) run(ctx context.Context, g *group, o options) (samples []time.Duration, nodes, driver,
+// run generates load and returns the latencies, the CPU time of the nodes and of this process, and the elapsed time,
+// all excluding the warmup.
+func (l *loadRun) run(ctx context.Context, cl *cluster, o options) (samples []time.Duration, nodes, driver,
 	took time.Duration) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	all := make([][]time.Duration, len(l.clients))
+	perClient := make([][]time.Duration, len(l.clients))
 	var wg sync.WaitGroup
 	for i, c := range l.clients {
-		wg.Go(func() { all[i] = l.drive(ctx, c) })
+		wg.Go(func() { perClient[i] = l.runClient(ctx, c) })
 	}
-	rest(ctx, o.warmup)
-	nodes, driver = g.cpu(), processCPU(os.Getpid())
+	sleep(ctx, o.warmup)
+	nodes, driver = cl.cpuTime(), processCPU(os.Getpid())
 	start := time.Now()
 	l.counting.Store(true)
-	rest(ctx, o.duration)
+	sleep(ctx, o.duration)
 	l.counting.Store(false)
 	took = time.Since(start)
-	nodes, driver = g.cpu()-nodes, processCPU(os.Getpid())-driver
+	nodes, driver = cl.cpuTime()-nodes, processCPU(os.Getpid())-driver
 	cancel()
 	wg.Wait()
-	return slices.Concat(all...), nodes, driver, took
+	return slices.Concat(perClient...), nodes, driver, took
 }
 
-func rest(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	}
 }
 
-// drive is one client's loop. With a schedule, a request that starts late counts from when it was
-// due.
-func (l *load) drive(ctx context.Context, c *client) (samples []time.Duration) {
+// runClient runs one client's request loop. In open-loop mode, latency is measured from the time at which a request
+// was scheduled to start.
+func (l *loadRun) runClient(ctx context.Context, c *client) (samples []time.Duration) {
 	due := time.Now()
 	for ctx.Err() == nil {
 		late := time.Duration(0)
-		if l.gap > 0 {
-			due = due.Add(l.gap)
-			rest(ctx, time.Until(due))
+		if l.interval > 0 {
+			due = due.Add(l.interval)
+			sleep(ctx, time.Until(due))
 			late = max(0, time.Since(due))
 		}
 		took, err := l.work.step(c)
@@ -146,13 +147,13 @@ func (l *load) drive(ctx context.Context, c *client) (samples []time.Duration) {
 		case !l.counting.Load():
 		case err != nil:
 			l.errors.Add(1)
-			l.first.CompareAndSwap(nil, &err)
+			l.firstErr.CompareAndSwap(nil, &err)
 		default:
 			samples = append(samples, took+late)
 		}
-		var odd *unexpected
-		if err != nil && !errors.As(err, &odd) {
-			return samples // the connection is gone
+		var respErr *responseError
+		if err != nil && !errors.As(err, &respErr) {
+			return samples // the connection is broken
 		}
 	}
 	return samples

@@ -15,26 +15,26 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// bindAddr reads an address to listen on: an IP address, `localhost` (127.0.0.1) or nothing (every
-// interface), and a port. Names are refused, because their addresses may change after the check.
-func bindAddr(word string) (netip.AddrPort, error) {
-	full := word
-	if port, ok := strings.CutPrefix(word, "localhost:"); ok {
+// parseListenAddr parses a listen address. The host must be an IP address, "localhost" (127.0.0.1), or empty (all
+// interfaces). Host names are rejected because their addresses may change after validation.
+func parseListenAddr(text string) (netip.AddrPort, error) {
+	full := text
+	if port, ok := strings.CutPrefix(text, "localhost:"); ok {
 		full = "127.0.0.1:" + port
-	} else if strings.HasPrefix(word, ":") {
-		full = "[::]" + word
+	} else if strings.HasPrefix(text, ":") {
+		full = "[::]" + text
 	}
 	addr, err := netip.ParseAddrPort(full)
 	if err != nil {
 		return addr, fmt.Errorf("%q is not host:port, with an IP address and a number up to 65535: "+
-			"write 127.0.0.1:5625, localhost:5625, [::1]:5625, or :5625 for every interface", word)
+			"write 127.0.0.1:5625, localhost:5625, [::1]:5625, or :5625 for every interface", text)
 	}
 	return netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()), nil
 }
 
-// listenWord returns an address in the form that package net takes. The address for every interface
-// becomes the port alone: listening on [::]:5627 fails if the kernel has no IPv6.
-func listenWord(addr netip.AddrPort) string {
+// formatListenAddr formats addr for net.Listen. The wildcard address is reduced to just the port, because listening
+// on [::]:5627 fails on a kernel without IPv6.
+func formatListenAddr(addr netip.AddrPort) string {
 	if addr.Addr() == netip.IPv6Unspecified() {
 		return ":" + strconv.Itoa(int(addr.Port()))
 	}
@@ -42,25 +42,25 @@ func listenWord(addr netip.AddrPort) string {
 }
 
 // splitHostPort is net.SplitHostPort for numeric ports.
-func splitHostPort(word string) (string, uint16, error) {
-	host, portWord, err := net.SplitHostPort(word)
+func splitHostPort(text string) (string, uint16, error) {
+	host, portText, err := net.SplitHostPort(text)
 	if err != nil {
-		return "", 0, fmt.Errorf("%q is not host:port, such as 127.0.0.1:5625 or [::1]:5625", word)
+		return "", 0, fmt.Errorf("%q is not host:port, such as 127.0.0.1:5625 or [::1]:5625", text)
 	}
-	port, err := strconv.ParseUint(portWord, 10, 16)
+	port, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil {
-		return "", 0, fmt.Errorf("%q: the port must be a number from 0 to 65535", word)
+		return "", 0, fmt.Errorf("%q: the port must be a number from 0 to 65535", text)
 	}
 	return host, uint16(port), nil
 }
 
-// overlap reports whether two listeners exclude each other.
-func overlap(a, b netip.AddrPort) bool {
+// addrsConflict reports whether listening on a would prevent listening on b.
+func addrsConflict(a, b netip.AddrPort) bool {
 	return a.Port() != 0 && a.Port() == b.Port() && (config.Covers(a.Addr(), b.Addr()) || config.Covers(b.Addr(), a.Addr()))
 }
 
-// loopback reports whether a host is a loopback address, which other machines cannot dial.
-func loopback(host string) bool {
+// isLoopback reports whether host is a loopback address, which other machines cannot dial.
+func isLoopback(host string) bool {
 	if host == "localhost" {
 		return true
 	}
@@ -68,7 +68,7 @@ func loopback(host string) bool {
 	return err == nil && addr.Unmap().IsLoopback()
 }
 
-// isAssigned reports whether this machine has the address. If that is uncertain, it returns true.
+// isAssigned reports whether addr is assigned to this machine. It returns true if it cannot tell.
 func isAssigned(addr netip.Addr) bool {
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr, 0)))
 	if err == nil {
@@ -77,15 +77,14 @@ func isAssigned(addr netip.Addr) bool {
 	return !errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-// outgoingAddr returns the address of the interface through which this machine reaches others.
-func outgoingAddr(join []string) (netip.Addr, error) { return addrTowards(join, nil) }
+// outgoingAddr returns the address of the interface that this machine uses to reach other machines.
+func outgoingAddr(join []string) (netip.Addr, error) { return localAddrToward(join, nil) }
 
-// addrTowards returns this machine's address on the route to the first peer in --join that is on
-// another machine. A machine may be in several networks. Connecting a UDP socket sends nothing; it
-// only consults the routing table. The last targets are documentation addresses (RFC 5737, RFC
-// 3849).
-func addrTowards(join []string, r discover.Resolver) (netip.Addr, error) {
-	for target := range targets(join, r) {
+// localAddrToward returns this machine's address on the route to the first remote peer in --join. The route matters
+// because a machine may be attached to several networks. Connecting a UDP socket sends no packets; it only consults
+// the routing table. The fallback targets are documentation addresses (RFC 5737, RFC 3849).
+func localAddrToward(join []string, r discover.Resolver) (netip.Addr, error) {
+	for target := range routeTargets(join, r) {
 		conn, err := net.Dial("udp", target)
 		if err != nil {
 			continue
@@ -99,15 +98,15 @@ func addrTowards(join []string, r discover.Resolver) (netip.Addr, error) {
 	return netip.Addr{}, errors.New("this machine has no route to others")
 }
 
-// targets yields the addresses behind the items of --join, in their order, and then two documentation
-// addresses. It looks an item up only when its addresses are needed, and skips items that take longer than
-// discover.LookupTimeout. r is nil for the resolver of this machine.
-func targets(join []string, r discover.Resolver) iter.Seq[string] {
+// routeTargets yields the addresses that the --join entries resolve to, in order, followed by two documentation
+// addresses. Entries are resolved lazily, and those not resolved within discover.LookupTimeout are skipped. A nil r
+// selects the system resolver.
+func routeTargets(join []string, r discover.Resolver) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), discover.LookupTimeout)
 		defer cancel()
 		for _, item := range join {
-			finder, err := discover.Parse([]string{"dns:" + item}) // if item is a host name and a port
+			finder, err := discover.Parse([]string{"dns:" + item}) // try it as host:port first
 			if err != nil {
 				finder, err = discover.Parse([]string{item})
 			}

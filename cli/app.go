@@ -21,80 +21,80 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The exit codes, which scripts rely on. A command that runs another one returns the exit code of
-// that one, as a shell does.
+// Exit codes. Scripts rely on these values. Like a shell, a command that runs a child process exits with the child's
+// exit code.
 const (
 	ExitOK      = 0
 	ExitFailed  = 1
-	ExitUsage   = 2  // wrong usage: nothing was started
-	ExitAtRisk  = 3  // of status: locks are granted, and an operator is needed
-	ExitUnknown = 74 // a change may or may not have been made, because a response was lost
-	ExitHeld    = 75 // held by another (EX_TEMPFAIL of sysexits.h: try again later)
-	ExitLost    = 76 // lost while held: the command was ended
+	ExitUsage   = 2  // usage error; nothing was started
+	ExitAtRisk  = 3  // status: available, but needs an operator's attention
+	ExitUnknown = 74 // a response was lost, so the change may or may not have been made
+	ExitHeld    = 75 // held by another client (EX_TEMPFAIL in sysexits.h)
+	ExitLost    = 76 // lost while held; the child was terminated
 
-	ExitNotExecutable = 126 // the command to run was found, but cannot be run
-	ExitNotFound      = 127 // the command to run was not found
-	ExitSignal        = 128 // plus the number of the signal that ended the command or the wait
+	ExitNotExecutable = 126 // the command was found but cannot be executed
+	ExitNotFound      = 127 // the command was not found
+	ExitSignal        = 128 // plus the number of the signal that killed the child or interrupted the wait
 )
 
-// App holds the functions that run or change a node. main fills it in; tests replace it.
+// App holds the functions that run or modify a node. Package main supplies them, and tests substitute fakes.
 type App struct {
-	// Serve runs one sidecar until ctx ends, then shuts it down in order and returns nil. An error
-	// means that the sidecar could not start or had to stop.
+	// Serve runs a node until ctx is done, then shuts it down gracefully and returns nil. An error means that the
+	// node failed to start or was forced to stop.
 	Serve func(ctx context.Context, cfg config.Serve, log *slog.Logger) error
-	// Recover turns the directory of a stopped sidecar into a group of one. It first calls ask with
-	// the content of the directory, and stops if ask returns an error.
-	Recover func(dir, release string, ask func(raftnode.Survivor) error) (raftnode.Recovered, error)
+	// Recover turns the data directory of a stopped node into a single-node cluster. It first calls ask with a
+	// description of the directory's contents, and aborts if ask returns an error.
+	Recover func(dir, release string, ask func(raftnode.RecoverySource) error) (raftnode.RecoveryResult, error)
 }
 
-// call is one invocation of the program.
-type call struct {
+// invocation holds the state of one run of the program.
+type invocation struct {
 	app            App
-	name           string // "sidelock serve"
+	name           string // for example, "sidelock serve"
 	env            environment
-	host           host
-	stdin          *os.File // for commands that are run; nil is none
+	host           hostEnv
+	stdin          *os.File // passed to child processes; may be nil
 	stdout, stderr io.Writer
-	out            *printer // to stdout
+	out            *printer // writes to stdout
 	signals        <-chan os.Signal
-	exit           func(code int)    // ends the process at once
-	origin         map[string]string // of each flag that was set: a variable, file:line, or "" for the command line
-	command        []string          // the command to run, which follows --; nil if there is no --
-	warnings       []string          // not printed yet
-	server         string            // that the command asks, for messages
+	exit           func(code int)    // exits the process immediately
+	origin         map[string]string // source of each flag that is set: a variable, file:line, or "" for the command line
+	command        []string          // the arguments after --; nil if there is no --
+	warnings       []string          // not yet printed
+	server         string            // URL of the sidecar, for messages
 }
 
-// host has the functions that depend on the machine; tests replace them.
-type host struct {
-	hostname func() (string, error)
-	outgoing func(join []string) (netip.Addr, error)
-	assigned func(netip.Addr) bool // reports whether the machine has the address
-	terminal func(io.Writer) bool  // reports whether it is a terminal
-	zone     *time.Location        // in which times are shown
-	options  []client.Option       // for tests: they override those of each client
+// hostEnv holds everything that depends on the host machine, so that tests can replace it.
+type hostEnv struct {
+	hostname      func() (string, error)
+	outgoingAddr  func(join []string) (netip.Addr, error)
+	hasAddr       func(netip.Addr) bool // reports whether the address is assigned to this machine
+	isTerminal    func(io.Writer) bool  // reports whether the writer is a terminal
+	zone          *time.Location        // time zone for output
+	clientOptions []client.Option       // test overrides applied to every client
 }
 
-// Main runs the command line args, without the program's name, and returns the exit code. env is
-// the environment as os.Environ returns it. SIGINT and SIGTERM stop a running command in order; a
-// second one ends the process at once.
+// Main runs the command line args, which exclude the program name, and returns the exit code. env is the environment
+// in the format of os.Environ. The first SIGINT or SIGTERM stops the running command gracefully; a second one exits
+// the process immediately.
 func Main(args, env []string, stdout, stderr io.Writer, app App) int {
-	cobra.EnableCommandSorting = false // --help lists first what people need first
-	signals, release := stopSignals()
-	defer release()
-	return run(args, &call{
+	cobra.EnableCommandSorting = false // --help lists the most useful commands first
+	signals, stopDelivery := stopSignals()
+	defer stopDelivery()
+	return run(args, &invocation{
 		app: app, env: newEnvironment(env), stdin: os.Stdin,
-		host:   host{hostname: os.Hostname, outgoing: outgoingAddr, assigned: isAssigned, terminal: isTerminal, zone: time.Local},
+		host:   hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, hasAddr: isAssigned, isTerminal: isTerminal, zone: time.Local},
 		stdout: stdout, stderr: stderr, signals: signals, exit: os.Exit,
 	})
 }
 
-func run(args []string, c *call) int {
+func run(args []string, c *invocation) int {
 	c.origin, c.out = map[string]string{}, &printer{w: c.stdout}
 	if dash := slices.Index(args, "--"); dash >= 0 {
 		c.command = args[dash+1:]
 	}
-	root := newRoot(c)
-	root.SetArgs(append([]string{}, args...)) // for nil, cobra would take os.Args
+	root := newRootCommand(c)
+	root.SetArgs(append([]string{}, args...)) // given nil, cobra would use os.Args
 	c.warnings = unknownVariables(root, c.env)
 	command, err := root.ExecuteC()
 	err = cmp.Or(err, c.out.err)
@@ -102,12 +102,11 @@ func run(args []string, c *call) int {
 		err = usageError(err.Error())
 	}
 	c.name = command.CommandPath()
-	return c.report(err)
+	return c.reportError(err)
 }
 
-// newRoot returns the command line. The flags of a command are the fields of its struct: see
-// [addFlags].
-func newRoot(c *call) *cobra.Command {
+// newRootCommand builds the command tree. Each command's flags are the fields of its struct; see [addFlags].
+func newRootCommand(c *invocation) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "sidelock COMMAND",
 		Short: "A lock, lease and leader-election sidecar",
@@ -118,17 +117,17 @@ func newRoot(c *call) *cobra.Command {
 		Args:                       checkCommand,
 		RunE:                       func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		SuggestionsMinimumDistance: 2,
-		SilenceErrors:              true, // run reports them
+		SilenceErrors:              true, // run reports errors itself
 		SilenceUsage:               true,
 		DisableAutoGenTag:          true,
 	}
 	root.SetOut(c.stdout)
 	root.SetErr(c.stderr)
-	root.SetFlagErrorFunc(c.explainFlag)
+	root.SetFlagErrorFunc(c.explainFlagError)
 	root.SetUsageFunc(printUsage)
 	root.InitDefaultVersionFlag()
 	root.PersistentFlags().BoolP("help", "h", false, "print this help")
-	for _, name := range []string{"help", "version"} { // both are well known
+	for _, name := range []string{"help", "version"} { // too well known to need listing
 		root.Flag(name).Hidden = true
 	}
 	value := &cobra.Command{Use: "value COMMAND", Short: "Read and write the small values of locks", Long: valueHelp,
@@ -166,38 +165,38 @@ func newRoot(c *call) *cobra.Command {
 	return root
 }
 
-// newCommand completes cmd. Its flags are the fields of command, which has a method Run. If that
-// takes a context, the context ends with the first SIGINT or SIGTERM. The argument in the usage line
-// is for the first field.
-func (c *call) newCommand(command any, cmd *cobra.Command) *cobra.Command {
+// newCommand binds cmd to command, a pointer to a struct whose fields are the flags and which has a Run method. If
+// Run takes a context, the first SIGINT or SIGTERM cancels it. The positional argument named in the usage line is
+// stored in the struct's first field.
+func (c *invocation) newCommand(command any, cmd *cobra.Command) *cobra.Command {
 	fields := reflect.ValueOf(command).Elem()
 	addFlags(cmd, fields)
 	if !runsCommand(cmd) {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
 	cmd.Args = checkArguments
-	cmd.PreRunE = func(*cobra.Command, []string) error { return c.readSources(cmd.Flags()) }
+	cmd.PreRunE = func(*cobra.Command, []string) error { return c.loadEnvAndConfig(cmd.Flags()) }
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		c.name = cmd.CommandPath()
-		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these report warnings in their own form
-			c.warn()
+		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two report warnings in their own format
+			c.flushWarnings()
 		}
 		if argumentName(cmd) != "" && len(args) > 0 {
 			fields.Field(0).SetString(args[0])
 		}
-		if command, ok := command.(interface{ Run(*call) error }); ok {
+		if command, ok := command.(interface{ Run(*invocation) error }); ok {
 			return command.Run(c)
 		}
-		ctx, stop := untilSignal(context.Background(), c.signals, func() { c.exit(ExitFailed) })
+		ctx, stop := withSignalCancel(context.Background(), c.signals, func() { c.exit(ExitFailed) })
 		defer stop()
 		return command.(interface {
-			Run(context.Context, *call) error
+			Run(context.Context, *invocation) error
 		}).Run(ctx, c)
 	}
 	return cmd
 }
 
-// helpWidth is the width of the text of --help: that of a terminal.
+// helpWidth is the column at which --help output wraps, the width of a standard terminal.
 const helpWidth = 80
 
 // printUsage prints the usage line, the subcommands and the flags of a command.
@@ -217,8 +216,8 @@ func printUsage(cmd *cobra.Command) error {
 	return nil
 }
 
-// report prints the error, if any, and returns the exit code.
-func (c *call) report(err error) int {
+// reportError prints err, if it is not nil, and returns the exit code for it.
+func (c *invocation) reportError(err error) int {
 	if err == nil {
 		return ExitOK
 	}
@@ -234,22 +233,22 @@ func (c *call) report(err error) int {
 		fmt.Fprintf(c.stderr, "%s: %s\n", c.name, c.explain(err))
 		return code
 	}
-	for line := range strings.SplitSeq(err.Error(), "\n") { // several errors have a line each
+	for line := range strings.SplitSeq(err.Error(), "\n") { // joined errors have one line each
 		fmt.Fprintf(c.stderr, "%s: %s\n", c.name, line)
 	}
-	c.warn() // a misspelt variable may be the cause
+	c.flushWarnings() // a misspelled variable may be the cause
 	return ExitUsage
 }
 
-// exitError ends a command with a code of its own.
+// exitError is an error that carries a specific exit code.
 type exitError struct {
 	code int
-	text string // what went wrong and what to do; empty if that is printed already
+	text string // what failed and what to do; empty if already printed
 }
 
 func (e *exitError) Error() string { return e.text }
 
-// unknownOutcome returns the error of a command that cannot tell whether it made its change.
+// unknownOutcome returns the error for a command that cannot tell whether its change was applied.
 func unknownOutcome(format string, args ...any) error {
 	return &exitError{code: ExitUnknown, text: fmt.Sprintf(format, args...)}
 }
@@ -262,13 +261,13 @@ func exitWith(code int) error {
 	return &exitError{code: code}
 }
 
-// warn prints the warnings.
-func (c *call) warn() {
+// flushWarnings prints the pending warnings and clears them.
+func (c *invocation) flushWarnings() {
 	for _, w := range c.warnings {
 		fmt.Fprintf(c.stderr, "%s: warning: %s\n", c.name, w)
 	}
 	c.warnings = nil
 }
 
-// Command returns the command line, from which manual pages and completion scripts are made.
-func Command() *cobra.Command { return newRoot(&call{}) }
+// Command returns the command tree, for generating manual pages and completion scripts.
+func Command() *cobra.Command { return newRootCommand(&invocation{}) }

@@ -7,17 +7,17 @@ import (
 	"testing"
 )
 
-// gate is a log that is read only after open has been closed.
-type gate struct {
-	begun chan struct{} // has a value when a write has begun
-	open  chan struct{}
-	got   chan string
-	err   error
+// gatedWriter is a writer that blocks until open is closed.
+type gatedWriter struct {
+	started chan struct{} // signaled when a write starts
+	open    chan struct{}
+	got     chan string
+	err     error
 }
 
-func (g *gate) Write(b []byte) (int, error) {
+func (g *gatedWriter) Write(b []byte) (int, error) {
 	select {
-	case g.begun <- struct{}{}:
+	case g.started <- struct{}{}:
 	default:
 	}
 	<-g.open
@@ -28,12 +28,12 @@ func (g *gate) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestAsyncWriter_NobodyReads_DropsAndCounts(t *testing.T) {
-	to := &gate{begun: make(chan struct{}, 1), open: make(chan struct{}), got: make(chan string, maxBacklog+10)}
+func TestAsyncWriter_BlockedReader_DropsAndCounts(t *testing.T) {
+	to := &gatedWriter{started: make(chan struct{}, 1), open: make(chan struct{}), got: make(chan string, maxBacklog+10)}
 	lost := make(chan int, 1)
 	q := newAsyncWriter(to, maxBacklog, func(n int) { lost <- n })
 	fmt.Fprint(q, "first\n")
-	<-to.begun
+	<-to.started
 	const written = maxBacklog + 100
 	for range written {
 		fmt.Fprint(q, "line\n") // never blocks
@@ -51,7 +51,7 @@ func TestAsyncWriter_NobodyReads_DropsAndCounts(t *testing.T) {
 }
 
 func TestAsyncWriter_ReaderGone_FlushReturns(t *testing.T) {
-	to := &gate{open: make(chan struct{}), err: errors.New("broken pipe")}
+	to := &gatedWriter{open: make(chan struct{}), err: errors.New("broken pipe")}
 	close(to.open)
 	q := newAsyncWriter(to, maxBacklog, func(int) { t.Error("reported to a log that nobody reads") })
 	newLogger(q, "info", LogJSON).Info("last")

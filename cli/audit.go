@@ -7,18 +7,19 @@ import (
 	"syscall"
 )
 
-// openAudit opens the audit log, if there is one. A disk that is slow delays no lock: lines wait in memory,
-// and those that have no room are lost and counted. close writes the lines that wait.
-func (s *serveCommand) openAudit(c *call, log *slog.Logger) (close func(), err error) {
+// openAuditLog opens the audit log, if one is configured. A slow disk never delays a lock operation: lines are
+// buffered in memory, and those that overflow the buffer are dropped and counted. The returned function flushes the
+// buffer.
+func (s *serveCommand) openAuditLog(c *invocation, log *slog.Logger) (close func(), err error) {
 	if s.AuditLog == "" {
 		return func() {}, nil
 	}
 	var to io.Writer = c.stdout
-	torn := false // so the disk was full, or this machine failed
+	torn := false // a partial last line means a full disk or a crash
 	if s.AuditLog != "-" {
 		f := &auditFile{path: s.AuditLog, log: log}
 		if err := f.open(); err != nil {
-			return nil, c.fault("audit-log", "%v: name a file that this user may write, or - for the standard output", err)
+			return nil, c.flagError("audit-log", "%v: name a file that this user may write, or - for the standard output", err)
 		}
 		to, torn = f, f.torn
 	}
@@ -26,23 +27,23 @@ func (s *serveCommand) openAudit(c *call, log *slog.Logger) (close func(), err e
 		log.Error("lines of the audit log were lost", "lines", lost)
 		s.Audit.Error("lines_lost", "lines", lost)
 	})
-	s.Audit, s.AuditLost = newLogger(lines, "info", LogJSON).With("node", s.Node), lines.lost.Load
+	s.Audit, s.AuditLost = newLogger(lines, "info", LogJSON).With("node", s.Node), lines.totalDropped.Load
 	if torn {
 		s.Audit.Error("lines_lost")
 	}
 	return lines.flush, nil
 }
 
-// auditFile appends to a file. If that was renamed or deleted, the next line goes to a new one, so
-// log rotation needs no signal.
+// auditFile appends to a file. If the file is renamed or deleted, the next write creates a new one, so log rotation
+// needs no signal.
 type auditFile struct {
 	path string
 	log  *slog.Logger
 	*os.File
-	torn bool // the file ends within a line
+	torn bool // the file ends with a partial line
 }
 
-// open opens the file anew. A pipe is refused unless somebody reads it.
+// open opens or reopens the file. It fails for a named pipe that has no reader.
 func (f *auditFile) open() error {
 	file, err := os.OpenFile(f.path, os.O_APPEND|os.O_CREATE|os.O_WRONLY|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
@@ -51,12 +52,12 @@ func (f *auditFile) open() error {
 	if f.File != nil {
 		f.File.Close()
 	}
-	f.File, f.torn = file, endsWithinLine(f.path)
+	f.File, f.torn = file, endsMidLine(f.path)
 	return nil
 }
 
-// endsWithinLine reports whether a file has text after its last line.
-func endsWithinLine(path string) bool {
+// endsMidLine reports whether the file at path has text after its last newline.
+func endsMidLine(path string) bool {
 	file, err := os.Open(path)
 	if err != nil {
 		return false
@@ -64,14 +65,14 @@ func endsWithinLine(path string) bool {
 	defer file.Close()
 	end, _ := file.Seek(0, io.SeekEnd)
 	last := []byte{'\n'}
-	_, _ = file.ReadAt(last, end-1) // fails if the file is empty, or a pipe
+	_, _ = file.ReadAt(last, end-1) // fails for an empty file or a pipe
 	return last[0] != '\n'
 }
 
 // Write appends a line.
 func (f *auditFile) Write(line []byte) (n int, err error) {
-	now, moved := os.Stat(f.path)
-	if is, err := f.Stat(); moved != nil || err != nil || !os.SameFile(now, is) {
+	onDisk, statErr := os.Stat(f.path)
+	if opened, err := f.Stat(); statErr != nil || err != nil || !os.SameFile(onDisk, opened) {
 		if err := f.open(); err != nil {
 			f.log.Error("the audit log was moved, and no new file can be opened: the old one is still used", "err", err)
 		}

@@ -11,21 +11,21 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-func TestAuditLog_FileMoved_ContinuesInNewOne(t *testing.T) {
+func TestAuditLog_Rotated_ContinuesInNewFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit")
 	s := serveCommand{Serve: config.Serve{AuditLog: path, Node: "n1"}}
 	var log bytes.Buffer
-	end, err := s.openAudit(&call{}, newLogger(&log, "info", LogText))
+	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogText))
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Audit.Info("first")
-	end()
+	flush()
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
 	s.Audit.Info("second")
-	end()
+	flush()
 	for file, want := range map[string]string{path + ".1": "first", path: "second"} {
 		if text, err := os.ReadFile(file); err != nil || strings.Count(string(text), "\n") != 1 ||
 			!strings.Contains(string(text), `"msg":"`+want+`","node":"n1"}`) {
@@ -37,16 +37,16 @@ func TestAuditLog_FileMoved_ContinuesInNewOne(t *testing.T) {
 	}
 }
 
-// TestAuditLog_TornFile_BeginsNewLine: the disk was full when the sidecar ended.
-func TestAuditLog_TornFile_BeginsNewLine(t *testing.T) {
-	path := fileWith(t, "audit", `{"msg":"gra`)
+// A partial last line is left behind if the disk was full when the sidecar exited.
+func TestAuditLog_PartialLastLine_StartsNewLine(t *testing.T) {
+	path := writeTempFile(t, "audit", `{"msg":"gra`)
 	s := serveCommand{Serve: config.Serve{AuditLog: path}}
-	end, err := s.openAudit(&call{}, newLogger(io.Discard, "info", LogText))
+	flush, err := s.openAuditLog(&invocation{}, newLogger(io.Discard, "info", LogText))
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Audit.Info("granted")
-	end()
+	flush()
 	text, err := os.ReadFile(path)
 	lines := strings.Split(string(text), "\n")
 	if err != nil || len(lines) != 4 || !strings.HasSuffix(lines[1], `"msg":"lines_lost"}`) ||
@@ -55,24 +55,24 @@ func TestAuditLog_TornFile_BeginsNewLine(t *testing.T) {
 	}
 }
 
-func TestAuditLog_CannotBeWritten_IsLoggedAndCounted(t *testing.T) {
+func TestAuditLog_WriteFails_IsLoggedAndCounted(t *testing.T) {
 	s := serveCommand{Serve: config.Serve{AuditLog: "/dev/full"}}
 	var log bytes.Buffer
-	end, err := s.openAudit(&call{}, newLogger(&log, "info", LogText))
+	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogText))
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.Audit.Info("granted")
-	end()
+	flush()
 	if !strings.Contains(log.String(), "the audit log cannot be written") || s.AuditLost() != 1 {
 		t.Errorf("%d lost: %s", s.AuditLost(), log.String())
 	}
 }
 
-func TestAuditLog_BadPath_IsRefused(t *testing.T) {
+func TestAuditLog_BadPath_IsRejected(t *testing.T) {
 	for _, path := range []string{t.TempDir(), filepath.Join(t.TempDir(), "none", "audit")} {
 		s := serveCommand{Serve: config.Serve{AuditLog: path}}
-		if _, err := s.openAudit(&call{}, nil); err == nil || !strings.Contains(err.Error(), "--audit-log") ||
+		if _, err := s.openAuditLog(&invocation{}, nil); err == nil || !strings.Contains(err.Error(), "--audit-log") ||
 			!strings.Contains(err.Error(), path) {
 			t.Errorf("%s: %v", path, err)
 		}

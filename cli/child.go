@@ -16,38 +16,38 @@ import (
 	"syscall"
 )
 
-// The variables of a command that runs under a lock or a leadership. FENCING_TOKEN has no prefix,
-// because the command sends it to the resource that the lock protects.
+// Environment variables passed to a command that runs under a lock or leadership. FENCING_TOKEN has no SIDELOCK_
+// prefix because the command sends it to the system that the lock protects.
 const (
 	tokenVar    = "FENCING_TOKEN"
 	lockVar     = "SIDELOCK_LOCK"
 	electionVar = "SIDELOCK_ELECTION"
 )
 
-// program is a command that was found and may be executed.
-type program struct {
+// resolvedCommand is a command line whose executable has been found.
+type resolvedCommand struct {
 	path string
-	args []string // including its name
+	args []string // includes the command name
 }
 
-func (p program) name() string { return filepath.Base(p.args[0]) }
+func (p resolvedCommand) name() string { return filepath.Base(p.args[0]) }
 
-// findProgram looks the command up before the wait for the lock. Its errors have the exit codes of
-// shells.
-func findProgram(args []string) (program, error) {
+// resolveCommand looks up the executable, so that a bad command fails before waiting for the lock. Its errors carry
+// the exit codes that shells use.
+func resolveCommand(args []string) (resolvedCommand, error) {
 	path, err := exec.LookPath(args[0])
 	if err != nil {
-		return program{}, notRun(args[0], err)
+		return resolvedCommand{}, execError(args[0], err)
 	}
-	return program{path, args}, nil
+	return resolvedCommand{path, args}, nil
 }
 
-// notRun explains why a command cannot be run.
-func notRun(name string, err error) error {
+// execError returns an error that explains why the named command cannot be run.
+func execError(name string, err error) error {
 	missing := errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist)
 	code, text := ExitNotFound, ""
 	switch {
-	case missing && assignment.MatchString(name):
+	case missing && envAssignment.MatchString(name):
 		text = fmt.Sprintf("there is no command %q; to set a variable: -- env %s …", name, name)
 	case missing && strings.ContainsAny(name, " ;|&$<>"):
 		text = fmt.Sprintf("there is no command %q; a line for a shell needs one: -- sh -c %q", name, name)
@@ -68,54 +68,55 @@ func notRun(name string, err error) error {
 	return &exitError{code: code, text: text}
 }
 
-// assignment is how a shell sets a variable for one command.
-var assignment = regexp.MustCompile(`^[A-Za-z_]\w*=`)
+// envAssignment matches the shell syntax that sets a variable for one command.
+var envAssignment = regexp.MustCompile(`^[A-Za-z_]\w*=`)
 
-// underShell returns the command for a script without a first line such as #!/bin/sh, which the kernel
-// refuses. ok is false if the file is no text.
-func (p program) underShell() (shell program, ok bool) {
+// asShellScript returns a command that runs p with /bin/sh. It is used for scripts without a shebang line, which the
+// kernel will not execute. ok is false if the file is not text.
+func (p resolvedCommand) asShellScript() (shell resolvedCommand, ok bool) {
 	file, err := os.Open(p.path)
 	if err != nil {
-		return program{}, false
+		return resolvedCommand{}, false
 	}
 	defer file.Close()
 	head := make([]byte, 512)
 	n, _ := file.Read(head) // an empty script does nothing
-	return program{"/bin/sh", append([]string{"sh", p.path}, p.args[1:]...)}, bytes.IndexByte(head[:n], 0) < 0
+	return resolvedCommand{"/bin/sh", append([]string{"sh", p.path}, p.args[1:]...)}, bytes.IndexByte(head[:n], 0) < 0
 }
 
-// child is a running command. It leads a process group of its own, where the system has these. Only
-// one goroutine signals it.
-type child struct {
-	cmd   *exec.Cmd
-	group int // process group, and PID of the command
-	// gets one value when the command itself has ended; processes that it started may still run
-	ended   chan childEnd
-	stopped chan syscall.Signal // gets a value each time that job control stops the command
+// childProcess is a running command. It leads its own process group on systems that have them. It must be signaled
+// from only one goroutine.
+type childProcess struct {
+	cmd  *exec.Cmd
+	pgid int // process group ID, equal to the command's PID
+	// exited receives one value when the command itself exits. Its descendants may still be running.
+	exited  chan exitStatus
+	stopped chan syscall.Signal // signaled each time job control stops the command
 
-	send    func(pid int, s syscall.Signal) error // syscall.Kill; tests replace it
-	refused bool                                  // this process may not signal the command, or a process that it started
+	sendSignal   func(pid int, s syscall.Signal) error // syscall.Kill, except in tests
+	signalDenied bool                                  // signaling the command or a descendant failed with EPERM
 }
 
-// startChild starts the command. A script without a first line runs under /bin/sh, as with flock(1) and
-// in a shell.
-func startChild(p program, env []string, c *call) (*child, error) {
-	ch, err := startProgram(p.activated(env), env, c)
+// startChild starts the command. A script without a shebang line runs under /bin/sh, as it would with flock(1) or in
+// a shell.
+func startChild(p resolvedCommand, env []string, c *invocation) (*childProcess, error) {
+	ch, err := startProcess(p.withSystemdPIDs(env), env, c)
 	if errors.Is(err, syscall.ENOEXEC) {
-		if shell, ok := p.underShell(); ok {
-			ch, err = startProgram(shell, env, c)
+		if shell, ok := p.asShellScript(); ok {
+			ch, err = startProcess(shell, env, c)
 		}
 	}
 	if err != nil {
-		return nil, notRun(p.args[0], err)
+		return nil, execError(p.args[0], err)
 	}
 	return ch, nil
 }
 
-// activated returns a program that gets the sockets and the watchdog that systemd meant for this process. Two
-// variables name the process for which they are (see sd_listen_fds(3) and sd_watchdog_enabled(3)), and only the
-// new process knows its ID. So a shell starts there, sets them, and executes the command.
-func (p program) activated(env []string) program {
+// withSystemdPIDs wraps p so that it inherits the sockets and the watchdog that systemd set up for this process.
+// LISTEN_PID and WATCHDOG_PID name the process that owns them (see sd_listen_fds(3) and sd_watchdog_enabled(3)), and
+// only the new process knows its own PID. The wrapper is therefore a shell that sets both variables and then execs
+// the command.
+func (p resolvedCommand) withSystemdPIDs(env []string) resolvedCommand {
 	script := ""
 	for _, name := range []string{"LISTEN_PID", "WATCHDOG_PID"} {
 		if slices.Contains(env, name+"="+strconv.Itoa(os.Getpid())) {
@@ -125,12 +126,12 @@ func (p program) activated(env []string) program {
 	if script == "" {
 		return p
 	}
-	script += `unset LISTEN_PIDFDID; exec "$0" "$@"` // that variable identifies the old process, and is optional
-	return program{"/bin/sh", append([]string{"sh", "-c", script, p.path}, p.args[1:]...)}
+	script += `unset LISTEN_PIDFDID; exec "$0" "$@"` // this optional variable identifies the old process
+	return resolvedCommand{"/bin/sh", append([]string{"sh", "-c", script, p.path}, p.args[1:]...)}
 }
 
-func startProgram(p program, env []string, c *call) (*child, error) {
-	ch := &child{ended: make(chan childEnd, 1), stopped: make(chan syscall.Signal, 1)}
+func startProcess(p resolvedCommand, env []string, c *invocation) (*childProcess, error) {
+	ch := &childProcess{exited: make(chan exitStatus, 1), stopped: make(chan syscall.Signal, 1)}
 	ch.prepare()
 	ch.cmd = &exec.Cmd{Path: p.path, Args: p.args, Env: env, Stdout: c.stdout, Stderr: c.stderr,
 		SysProcAttr: childAttributes()}
@@ -139,17 +140,17 @@ func startProgram(p program, env []string, c *call) (*child, error) {
 	}
 	started := make(chan error)
 	go func() {
-		// Linux kills a child when the *thread* that started it ends: keep the thread while the
-		// child runs.
+		// Linux kills a child when the *thread* that started it exits, so keep this thread alive while the child
+		// runs.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := ch.cmd.Start()
 		if err == nil {
-			ch.group = ch.cmd.Process.Pid
+			ch.pgid = ch.cmd.Process.Pid
 		}
 		started <- err
 		if err == nil {
-			ch.ended <- ch.wait()
+			ch.exited <- ch.wait()
 		}
 	}()
 	if err := <-started; err != nil {
@@ -158,14 +159,14 @@ func startProgram(p program, env []string, c *call) (*child, error) {
 	return ch, nil
 }
 
-// childEnd says how a command ended.
-type childEnd struct {
-	code   int    // exit code: the command's own, or 128 plus the number of the signal
-	signal string // name of the signal that ended it; empty if it exited
+// exitStatus describes how a command exited.
+type exitStatus struct {
+	code   int    // the command's exit code, or 128 plus the signal number
+	signal string // name of the fatal signal; empty after a normal exit
 }
 
-// describe describes the end, for people.
-func (e childEnd) describe() string {
+// describe returns a human-readable description of the status.
+func (e exitStatus) describe() string {
 	if e.signal != "" {
 		return "was ended by " + e.signal
 	}

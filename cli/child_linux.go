@@ -12,45 +12,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitTarget returns the process for which wait waits: -1, any child. After adoptOrphans, orphaned
-// descendants become children of this process, and stay zombies until it waits for them. `run` and
-// `elect` start no other process, so os/exec loses no exit status.
-func waitTarget(*child) int { return -1 }
+// waitTarget returns the PID argument for wait4, which is -1 for any child. After adoptOrphans, orphaned descendants
+// become children of this process and remain zombies until it reaps them. `run` and `elect` start no other process,
+// so os/exec does not lose an exit status.
+func waitTarget(*childProcess) int { return -1 }
 
-// adoptOrphans makes this process the subreaper of its descendants, so that escaped finds all
-// processes of the command. If the kernel refuses, escaped still finds processes whose parent is
-// alive.
+// adoptOrphans makes this process the subreaper of its descendants, so that escapedPIDs can find all of the command's
+// processes. If the kernel does not allow that, escapedPIDs still finds those whose parent is alive.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// escaped returns the live processes of the command that have left its process group. timeout(1)
-// and shells with set -m start such processes. Processes in a session of their own do not count:
-// they detached on purpose.
-func (ch *child) escaped() []int {
+// escapedPIDs returns the command's live processes that have left its process group, as those started by timeout(1)
+// or by a shell with set -m do. Processes in their own session are excluded because they detached deliberately.
+func (ch *childProcess) escapedPIDs() []int {
 	session, err := unix.Getsid(0)
 	if err != nil {
 		return nil
 	}
 	var found []int
-	all := processes()
-	for pid, p := range all {
-		if p.lives && p.session == session && p.group != ch.group && ch.started(pid, all) {
+	procs := listProcesses()
+	for pid, p := range procs {
+		if p.alive && p.session == session && p.pgid != ch.pgid && ch.ownsProcess(pid, procs) {
 			found = append(found, pid)
 		}
 	}
 	return found
 }
 
-// started reports whether the process is the command or a descendant of it. This process may have
-// other children: the entry point of a container may start some and then exec sidelock.
-func (ch *child) started(pid int, all map[int]relative) bool {
-	for range all { // bounded, because reused PIDs can form a cycle
-		switch parent := all[pid].parent; {
-		case pid == ch.group:
+// ownsProcess reports whether pid is the command or one of its descendants. This process may have unrelated children,
+// because a container's entry point may start some before it execs sidelock.
+func (ch *childProcess) ownsProcess(pid int, procs map[int]procInfo) bool {
+	for range procs { // bounded, because reused PIDs can form a cycle
+		switch parent := procs[pid].parent; {
+		case pid == ch.pgid:
 			return true
 		case parent == 0:
 			return false
 		case parent == os.Getpid():
-			return ch.marked(pid)
+			return ch.hasMarkerEnv(pid)
 		default:
 			pid = parent
 		}
@@ -58,44 +56,44 @@ func (ch *child) started(pid int, all map[int]relative) bool {
 	return false
 }
 
-// marked reports whether a process was started with the command's value of [heldVar], which names
-// the grant.
-func (ch *child) marked(pid int) bool {
+// hasMarkerEnv reports whether the process was started with the command's value of [heldVar], which identifies the
+// grant.
+func (ch *childProcess) hasMarkerEnv(pid int) bool {
 	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	return err == nil && slices.ContainsFunc(ch.cmd.Env, func(pair string) bool {
 		return strings.HasPrefix(pair, heldVar+"=") && bytes.Contains(environ, []byte(pair))
 	})
 }
 
-// noneEscaped reports whether escaped finds no process, and reaps zombies that the command left
-// behind. Call it only after the command has ended, when ch.wait no longer runs.
-func (ch *child) noneEscaped() bool {
+// noneEscaped reports whether escapedPIDs finds no process, and reaps any zombies that the command left behind. It
+// must be called only after the command has exited, when ch.wait is no longer running.
+func (ch *childProcess) noneEscaped() bool {
 	if unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == unix.ECHILD {
-		return true // this process has no child: the usual case
+		return true // no children at all, the usual case
 	}
-	for range 2 { // as in onlyZombies
-		if len(ch.escaped()) > 0 {
+	for range 2 { // scan twice, as in onlyZombies
+		if len(ch.escapedPIDs()) > 0 {
 			return false
 		}
 	}
-	for pid, p := range processes() {
-		if !p.lives && p.parent == os.Getpid() {
+	for pid, p := range listProcesses() {
+		if !p.alive && p.parent == os.Getpid() {
 			_, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil)
 		}
 	}
 	return true
 }
 
-// onlyZombies reports whether a process group has no live process, only zombies. In a container
-// whose first process does not reap them, zombies stay for ever.
+// onlyZombies reports whether a process group contains no live process. Zombies remain forever in a container whose
+// init process does not reap them.
 func onlyZombies(group int) bool {
-	for range 2 { // the second look finds a process that was started during the first
-		all := processes()
-		if len(all) == 0 {
+	for range 2 { // the second scan finds a process that was forked during the first
+		procs := listProcesses()
+		if len(procs) == 0 {
 			return false
 		}
-		for _, p := range all {
-			if p.lives && p.group == group {
+		for _, p := range procs {
+			if p.alive && p.pgid == group {
 				return false
 			}
 		}
@@ -103,14 +101,14 @@ func onlyZombies(group int) bool {
 	return true
 }
 
-// relative is a process with its parent, group and session.
-type relative struct {
-	parent, group, session int
-	lives                  bool // not a zombie
+// procInfo holds the parent, process group and session of a process.
+type procInfo struct {
+	parent, pgid, session int
+	alive                 bool // not a zombie
 }
 
-// processes returns all visible processes by PID; none if /proc cannot be read.
-func processes() map[int]relative {
+// listProcesses returns all visible processes by PID, or nil if /proc cannot be read.
+func listProcesses() map[int]procInfo {
 	proc, err := os.Open("/proc")
 	if err != nil {
 		return nil
@@ -120,7 +118,7 @@ func processes() map[int]relative {
 	if err != nil {
 		return nil
 	}
-	all := map[int]relative{}
+	procs := map[int]procInfo{}
 	for _, name := range names {
 		pid, err := strconv.Atoi(name)
 		if err != nil {
@@ -128,37 +126,37 @@ func processes() map[int]relative {
 		}
 		stat, err := os.ReadFile("/proc/" + name + "/stat")
 		if err != nil {
-			continue // gone meanwhile
+			continue // the process has exited
 		}
-		if p, ok := parseStat(stat); ok {
-			all[pid] = p
+		if p, ok := parseProcStat(stat); ok {
+			procs[pid] = p
 		}
 	}
-	return all
+	return procs
 }
 
-// threadsField is the index of the number of threads in /proc/PID/stat, counted from the state.
+// threadsField is the index of the thread count in /proc/PID/stat, counting from the state field.
 const threadsField = 17
 
-// parseStat reads /proc/PID/stat: pid (name) state parent group session …; the name may have
-// anything in it.
-func parseStat(stat []byte) (relative, bool) {
+// parseProcStat parses the contents of /proc/PID/stat, which have the form "pid (name) state ppid pgrp session …".
+// The name may contain any character.
+func parseProcStat(stat []byte) (procInfo, bool) {
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) <= threadsField {
-		return relative{}, false
+		return procInfo{}, false
 	}
 	number := func(i int) int {
-		n, _ := strconv.Atoi(string(fields[i])) // the kernel writes numbers
+		n, _ := strconv.Atoi(string(fields[i])) // the kernel writes valid numbers
 		return n
 	}
-	// The state is the first thread's, which may have ended before the others.
-	ended := (fields[0][0] == 'Z' || fields[0][0] == 'X') && number(threadsField) <= 1
-	return relative{parent: number(1), group: number(2), session: number(3), lives: !ended}, true
+	// The state is that of the main thread, which may have exited before the other threads.
+	exited := (fields[0][0] == 'Z' || fields[0][0] == 'X') && number(threadsField) <= 1
+	return procInfo{parent: number(1), pgid: number(2), session: number(3), alive: !exited}, true
 }
 
-// childAttributes puts a child into a process group of its own. The group can then be ended as a
-// whole, and Ctrl-C reaches it only once, through this process. The kernel kills the child when the
-// *thread* that started it ends, so the caller must keep that thread.
+// childAttributes starts a child in its own process group. The group can then be terminated as a whole, and Ctrl-C
+// reaches it only once, through this process. The kernel kills the child when the *thread* that started it exits, so
+// the caller must keep that thread alive.
 func childAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

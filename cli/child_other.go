@@ -8,32 +8,32 @@ import (
 	"syscall"
 )
 
-// This system has no process groups, so processes that the command starts cannot be ended.
+// This system has no process groups, so the command's descendants cannot be terminated.
 
 func killGroup(leader *os.Process) error { return leader.Kill() }
 
-func (*child) prepare() {}
+func (*childProcess) prepare() {}
 
-func (ch *child) wait() childEnd {
+func (ch *childProcess) wait() exitStatus {
 	_ = ch.cmd.Wait() // ProcessState has the result
 	if code := ch.cmd.ProcessState.ExitCode(); code >= 0 {
-		return childEnd{code: code}
+		return exitStatus{code: code}
 	}
-	return childEnd{code: ExitFailed}
+	return exitStatus{code: ExitFailed}
 }
 
-func (ch *child) signal(s os.Signal) { _ = ch.cmd.Process.Signal(s) }
+func (ch *childProcess) signal(s os.Signal) { _ = ch.cmd.Process.Signal(s) }
 
-// terminate kills the command: this system has no SIGTERM.
-func (ch *child) terminate() { ch.kill() }
+// terminate kills the command, because this system has no SIGTERM.
+func (ch *childProcess) terminate() { ch.kill() }
 
-func (ch *child) kill() { _ = ch.cmd.Process.Kill() }
+func (ch *childProcess) kill() { _ = ch.cmd.Process.Kill() }
 
-func (*child) gone() bool { return true }
+func (*childProcess) allExited() bool { return true }
 
-func (*child) forbidden() bool { return false }
+func (*childProcess) permissionDenied() bool { return false }
 
-func (ch *child) remaining() string { return fmt.Sprintf("process %d", ch.group) }
+func (ch *childProcess) describeRemaining() string { return fmt.Sprintf("process %d", ch.pgid) }
 
 func childAttributes() *syscall.SysProcAttr { return nil }
 
@@ -43,19 +43,19 @@ func forwardedSignals() (<-chan os.Signal, func()) { return nil, func() {} }
 // suspendSignals returns no signals on this system.
 func suspendSignals() (<-chan os.Signal, func()) { return nil, func() {} }
 
-func stopOwnGroup() {}
+func suspendOwnGroup() {}
 
 func catchSIGTTOU() {}
 
 func ignoreSIGTTOU() {}
 
-// jobControl is empty: this system has no job control.
+// jobControl is empty because this system has no job control.
 type jobControl struct{}
 
 func openJobControl() jobControl { return jobControl{} }
 
 func (*jobControl) close() {}
 
-func (*guard) pass(ch *child, s os.Signal) { ch.signal(s) }
+func (*supervisor) forwardSignal(ch *childProcess, s os.Signal) { ch.signal(s) }
 
-func (*guard) childStopped(*child, syscall.Signal) {}
+func (*supervisor) handleChildStop(*childProcess, syscall.Signal) {}

@@ -11,86 +11,91 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// killGroup kills the process group that a process leads.
+// killGroup kills the process group led by leader.
 func killGroup(leader *os.Process) error { return syscall.Kill(-leader.Pid, syscall.SIGKILL) }
 
-func (ch *child) prepare() {
-	ch.send = syscall.Kill
+func (ch *childProcess) prepare() {
+	ch.sendSignal = syscall.Kill
 	adoptOrphans()
 }
 
-// wait reports each stop of the command, and returns how it ended. os/exec does not report stops.
-func (ch *child) wait() childEnd {
+// wait waits for the command to exit and returns its status. Unlike os/exec, it also reports each time the command is
+// stopped.
+func (ch *childProcess) wait() exitStatus {
 	for {
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(waitTarget(ch), &status, syscall.WUNTRACED, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
-		case err != nil: // the exit status was read elsewhere, and is not known
-			return childEnd{code: ExitFailed}
-		case pid != ch.group: // a process that the command has left behind
+		case err != nil: // reaped elsewhere, so the status is unknown
+			return exitStatus{code: ExitFailed}
+		case pid != ch.pgid: // an adopted orphan
 		case status.Stopped():
 			select {
 			case ch.stopped <- status.StopSignal():
-			default: // reported already
+			default: // already reported
 			}
 		case status.Signaled():
-			return childEnd{code: ExitSignal + int(status.Signal()), signal: unix.SignalName(status.Signal())}
+			return exitStatus{code: ExitSignal + int(status.Signal()), signal: unix.SignalName(status.Signal())}
 		case status.Exited():
-			return childEnd{code: status.ExitStatus()}
+			return exitStatus{code: status.ExitStatus()}
 		}
 	}
 }
 
-// signal passes a signal on. SIGINT and SIGQUIT go to the whole group, as from a terminal; others
-// to the command alone.
-func (ch *child) signal(s os.Signal) {
+// signal forwards s. SIGINT and SIGQUIT go to the whole process group, as they would from a terminal. Other signals
+// go only to the command.
+func (ch *childProcess) signal(s os.Signal) {
 	if s == syscall.SIGINT || s == syscall.SIGQUIT {
 		ch.signalGroup(s.(syscall.Signal))
 		return
 	}
-	ch.note(ch.cmd.Process.Signal(s))
+	ch.recordSignalError(ch.cmd.Process.Signal(s))
 }
 
-func (ch *child) signalGroup(s syscall.Signal) { ch.note(ch.send(-ch.group, s)) }
+func (ch *childProcess) signalGroup(s syscall.Signal) {
+	ch.recordSignalError(ch.sendSignal(-ch.pgid, s))
+}
 
-// signalAll signals the group, and each process that has left it.
-func (ch *child) signalAll(s syscall.Signal) {
+// signalAll signals the process group and every process that has escaped from it.
+func (ch *childProcess) signalAll(s syscall.Signal) {
 	ch.signalGroup(s)
-	for _, pid := range ch.escaped() {
-		ch.note(ch.send(pid, s))
+	for _, pid := range ch.escapedPIDs() {
+		ch.recordSignalError(ch.sendSignal(pid, s))
 	}
 }
 
-// note records whether a signal was refused. A process that is gone is no error.
-func (ch *child) note(err error) { ch.refused = ch.refused || errors.Is(err, syscall.EPERM) }
-
-// forbidden reports whether this process lacks the permission to signal the command or a process
-// that the command started.
-func (ch *child) forbidden() bool {
-	ch.note(ch.send(ch.group, 0))
-	return ch.refused
+// recordSignalError records whether sending a signal failed with EPERM. Other errors, such as for a process that has
+// already exited, are ignored.
+func (ch *childProcess) recordSignalError(err error) {
+	ch.signalDenied = ch.signalDenied || errors.Is(err, syscall.EPERM)
 }
 
-// terminate sends SIGTERM to all processes of the command. Stopped ones need SIGCONT to act on it.
-func (ch *child) terminate() {
+// permissionDenied reports whether this process is not permitted to signal the command or one of its descendants.
+func (ch *childProcess) permissionDenied() bool {
+	ch.recordSignalError(ch.sendSignal(ch.pgid, 0))
+	return ch.signalDenied
+}
+
+// terminate sends SIGTERM to all of the command's processes, followed by SIGCONT so that stopped ones can handle it.
+func (ch *childProcess) terminate() {
 	ch.signalAll(syscall.SIGTERM)
 	ch.signalAll(syscall.SIGCONT)
 }
 
 // kill sends SIGKILL to all processes of the command.
-func (ch *child) kill() { ch.signalAll(syscall.SIGKILL) }
+func (ch *childProcess) kill() { ch.signalAll(syscall.SIGKILL) }
 
-// gone reports whether no process of the command is left, except those with a session of their own.
-// Call it only after ended.
-func (ch *child) gone() bool {
-	return (errors.Is(ch.send(-ch.group, 0), syscall.ESRCH) || onlyZombies(ch.group)) && ch.noneEscaped()
+// allExited reports whether all of the command's processes have exited, ignoring those in their own session. It must
+// be called only after receiving from ch.exited.
+func (ch *childProcess) allExited() bool {
+	return (errors.Is(ch.sendSignal(-ch.pgid, 0), syscall.ESRCH) || onlyZombies(ch.pgid)) && ch.noneEscaped()
 }
 
-// remaining lists the processes that are left of the command.
-func (ch *child) remaining() string {
-	if escaped := ch.escaped(); len(escaped) > 0 {
-		return fmt.Sprintf("process group %d and processes %v", ch.group, escaped)
+// describeRemaining lists the command's remaining processes.
+func (ch *childProcess) describeRemaining() string {
+	if escaped := ch.escapedPIDs(); len(escaped) > 0 {
+		return fmt.Sprintf("process group %d and processes %v", ch.pgid, escaped)
 	}
-	return fmt.Sprintf("process group %d", ch.group)
+	return fmt.Sprintf("process group %d", ch.pgid)
 }

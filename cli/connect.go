@@ -20,19 +20,19 @@ import (
 // defaultServer is the default of --server.
 const defaultServer = "http://localhost:5625"
 
-// connection has the flags of every command that asks a sidecar.
-type connection struct {
+// clientFlags holds the flags shared by all commands that talk to a sidecar.
+type clientFlags struct {
 	Server     string `flag:"server" env:"" placeholder:"URL" default:"http://localhost:5625" help:"Sidecar to ask: http://host:port, https://host:port or unix:///path/to/socket."`
 	APIKeyFile string `flag:"api-key-file" env:"" placeholder:"FILE" help:"File with the API key. $SIDELOCK_API_KEY can hold the key itself instead."`
 	APICA      string `flag:"api-ca" env:"" placeholder:"FILE" help:"CA certificates for https, in PEM. Default: those of this machine."`
 }
 
-// apiKeyVar holds the API key itself. There is no flag for that: all users of the machine can read
-// a command line.
+// apiKeyVar names the variable that holds the API key itself. There is no corresponding flag, because every user on
+// the machine can read a command line.
 const apiKeyVar = envPrefix + "API_KEY"
 
-// url returns the sidecar's address. --server may also be host:port, or a host alone.
-func (s *connection) url() string {
+// url returns the sidecar's URL. --server may also be given as host:port or as just a host.
+func (s *clientFlags) url() string {
 	address := s.Server
 	if strings.Contains(address, "://") {
 		return address
@@ -47,11 +47,11 @@ func (s *connection) url() string {
 }
 
 // client returns a client for the sidecar.
-func (s *connection) client(c *call, options ...client.Option) (*client.Client, error) {
+func (s *clientFlags) client(c *invocation, options ...client.Option) (*client.Client, error) {
 	c.server = s.url()
 	switch key := c.env[apiKeyVar]; {
 	case s.APIKeyFile != "" && key != "" && c.origin["api-key-file"] != "":
-		return nil, c.fault("api-key-file", "%s is set too: unset one of them", apiKeyVar)
+		return nil, c.flagError("api-key-file", "%s is set too: unset one of them", apiKeyVar)
 	case s.APIKeyFile != "":
 		options = append(options, client.WithAPIKeyFile(s.APIKeyFile))
 	case key != "":
@@ -60,137 +60,140 @@ func (s *connection) client(c *call, options ...client.Option) (*client.Client, 
 	if s.APICA != "" {
 		pem, err := os.ReadFile(s.APICA)
 		if err != nil {
-			return nil, c.fault("api-ca", "%v", err)
+			return nil, c.flagError("api-ca", "%v", err)
 		}
 		options = append(options, client.WithCA(pem))
 	}
-	if u, err := url.Parse(s.url()); err == nil && u.Scheme == "http" && !loopback(u.Hostname()) && s.hasKey(c) {
+	if u, err := url.Parse(s.url()); err == nil && u.Scheme == "http" && !isLoopback(u.Hostname()) && s.hasKey(c) {
 		c.warnings = append(c.warnings, fmt.Sprintf(
 			"the API key goes to %s in plain text: use https://, or a sidecar on this machine", u.Host))
-		c.warn()
+		c.flushWarnings()
 	}
-	cl, err := client.New(s.url(), append(options, c.host.options...)...)
+	cl, err := client.New(s.url(), append(options, c.host.clientOptions...)...)
 	if err != nil {
-		return nil, usageError(plainError(err))
+		return nil, usageError(errorText(err))
 	}
 	return cl, nil
 }
 
 // hasKey reports whether an API key was given.
-func (s *connection) hasKey(c *call) bool { return s.APIKeyFile != "" || c.env[apiKeyVar] != "" }
+func (s *clientFlags) hasKey(c *invocation) bool { return s.APIKeyFile != "" || c.env[apiKeyVar] != "" }
 
-// waitingClient returns a client for a command that waits for its sidecar. m reports failed attempts.
-func (s *connection) waitingClient(m *messages, options ...client.Option) (*client.Client, error) {
-	return s.client(m.c, append(options, client.WithOnRetry(m.failedAttempt))...)
+// retryingClient returns a client for a command that waits for its sidecar to become available. Failed attempts are
+// reported through m.
+func (s *clientFlags) retryingClient(m *progressReporter, options ...client.Option) (*client.Client, error) {
+	return s.client(m.c, append(options, client.WithOnRetry(m.reportFailure))...)
 }
 
-// admin returns a client for a command that asks once. The sidecar itself retries during a change of Raft
-// leader, so an error usually means that no sidecar runs.
-func (s *connection) admin(c *call) (*admin.Admin, error) {
-	cl, err := s.client(c, client.WithRetryFor(askAgainFor))
+// admin returns a client for a one-shot command. It retries only briefly: the sidecar itself retries across a Raft
+// leader change, so an error usually means that no sidecar is running.
+func (s *clientFlags) admin(c *invocation) (*admin.Admin, error) {
+	cl, err := s.client(c, client.WithRetryFor(readRetryTimeout))
 	return admin.New(cl), err
 }
 
-// connect is like admin. It returns an error at once if the sidecar does not answer: the calls that
-// follow may take longer.
-func (s *connection) connect(ctx context.Context, c *call) (*admin.Admin, error) {
+// connect is like admin, but first checks that the sidecar responds. This fails fast, whereas the requests that
+// follow may have longer timeouts.
+func (s *clientFlags) connect(ctx context.Context, c *invocation) (*admin.Admin, error) {
 	cl, err := s.admin(c)
 	if err != nil {
 		return nil, err
 	}
-	return cl, c.checkAnswers(ctx, cl)
+	return cl, c.checkResponsive(ctx, cl)
 }
 
-// reading has the flags of commands that show locks and elections.
-type reading struct {
-	connection
+// readFlags holds the flags of the commands that display locks and elections.
+type readFlags struct {
+	clientFlags
 	outputFlag
 }
 
-// reader returns a client for reads, and the group as the sidecar sees it. Without a majority, the client
-// reads what this sidecar knew last. JSON is for programs, which must ask for old data themselves.
-func (r *reading) reader(ctx context.Context, c *call) (*admin.Admin, *api.Cluster, error) {
+// readClient returns a client for reads, along with the sidecar's view of the cluster. If the cluster has no quorum,
+// the client reads the sidecar's last known state. JSON output never falls back in this way, because programs must
+// request stale data explicitly.
+func (r *readFlags) readClient(ctx context.Context, c *invocation) (*admin.Admin, *api.Cluster, error) {
 	cl, err := r.admin(c)
 	if err != nil {
 		return nil, nil, err
 	}
-	group, err := c.settledCluster(ctx, cl, func(g *api.Cluster) bool { return g.Health.State != stopped || r.json() })
+	cluster, err := c.getStableCluster(ctx, cl, func(g *api.Cluster) bool { return g.Health.State != stateUnavailable || r.json() })
 	switch {
-	case errors.As(err, new(*client.Error)): // the API key may read locks, and not the group
+	case errors.As(err, new(*client.Error)): // the API key may be allowed to read locks but not the cluster
 		return cl, &api.Cluster{}, nil
-	case err == nil && group.Health.State == stopped && !r.json():
+	case err == nil && cluster.Health.State == stateUnavailable && !r.json():
 		cl = cl.Local()
 	}
-	return cl, group, err
+	return cl, cluster, err
 }
 
-// reportOutage prints why the data above may be old, if there is no majority.
-func (c *call) reportOutage(group *api.Cluster) {
-	if group.Health.State == stopped {
+// reportOutage warns that the preceding output may be stale if the cluster has no quorum.
+func (c *invocation) reportOutage(cluster *api.Cluster) {
+	if cluster.Health.State == stateUnavailable {
 		c.out.line("\nthis is what the sidecar knew last, because the group does not answer: %s; "+
-			"`sidelock status` says more", safe(group.Health.Says))
+			"`sidelock status` says more", sanitize(cluster.Health.Says))
 	}
 }
 
-// errSilent is the error of a sidecar that does not answer what it can answer from memory.
-var errSilent = errors.New("does not answer: it is paused (`kill -CONT PID`) or hangs (restart it), " +
+// errUnresponsive indicates that a sidecar did not respond to a request that it can serve from memory.
+var errUnresponsive = errors.New("does not answer: it is paused (`kill -CONT PID`) or hangs (restart it), " +
 	"or a firewall is in the way")
 
-// cluster returns the group as the sidecar knows it, or [errSilent] after answerWithin.
-func (c *call) cluster(ctx context.Context, sidecar *admin.Admin) (*api.Cluster, error) {
-	asked, end := context.WithTimeout(ctx, answerWithin)
-	defer end()
-	group, err := sidecar.Cluster(asked)
-	if err != nil && asked.Err() != nil && ctx.Err() == nil && !dialFailed(err) {
-		err = fmt.Errorf("%s %w", c.server, errSilent)
+// getCluster returns the sidecar's view of the cluster. It returns [errUnresponsive] if there is no response within
+// localReadTimeout.
+func (c *invocation) getCluster(ctx context.Context, sidecar *admin.Admin) (*api.Cluster, error) {
+	reqCtx, cancel := context.WithTimeout(ctx, localReadTimeout)
+	defer cancel()
+	cluster, err := sidecar.Cluster(reqCtx)
+	if err != nil && reqCtx.Err() != nil && ctx.Err() == nil && !dialFailed(err) {
+		err = fmt.Errorf("%s %w", c.server, errUnresponsive)
 	}
-	return group, err
+	return cluster, err
 }
 
-// settledCluster asks for the group, and asks again for up to settleWithin until settled returns true.
-func (c *call) settledCluster(ctx context.Context, sidecar *admin.Admin,
-	settled func(*api.Cluster) bool) (group *api.Cluster, err error) {
-	began := time.Now()
-	repeat(ctx, settlePollEvery, func() bool {
-		group, err = c.cluster(ctx, sidecar)
-		return err != nil || time.Since(began) > settleWithin || settled(group)
+// getStableCluster polls the sidecar's view of the cluster until stable returns true or stabilizeTimeout has passed.
+func (c *invocation) getStableCluster(ctx context.Context, sidecar *admin.Admin,
+	stable func(*api.Cluster) bool) (cluster *api.Cluster, err error) {
+	start := time.Now()
+	pollUntil(ctx, stabilizePollInterval, func() bool {
+		cluster, err = c.getCluster(ctx, sidecar)
+		return err != nil || time.Since(start) > stabilizeTimeout || stable(cluster)
 	})
-	return group, err
+	return cluster, err
 }
 
-// checkAnswers returns an error if the sidecar does not answer. A refusal is an answer.
-func (c *call) checkAnswers(ctx context.Context, sidecar *admin.Admin) error {
-	_, err := c.cluster(ctx, sidecar)
+// checkResponsive returns an error if the sidecar does not respond. An error response counts as a response.
+func (c *invocation) checkResponsive(ctx context.Context, sidecar *admin.Admin) error {
+	_, err := c.getCluster(ctx, sidecar)
 	if errors.As(err, new(*client.Error)) {
 		return nil
 	}
 	return err
 }
 
-// administration has the flags of commands that make administrators' calls.
-type administration struct {
+// adminFlags holds the flags of the commands that make administrative requests.
+type adminFlags struct {
 	DataDir string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar on this machine. Default: that of the sidecar at --server, else as for serve."`
 
-	connection
+	clientFlags
 }
 
-// adminClient returns a client for administrators' calls. It uses the API if the command line has
-// --api-key-file, or if a key is given and no --data-dir. Otherwise it uses the admin socket.
-func (a *administration) adminClient(ctx context.Context, c *call) (*admin.Admin, error) {
+// adminClient returns a client for administrative requests. It uses the API if --api-key-file is on the command line,
+// or if an API key is configured and --data-dir is not. Otherwise it uses the admin socket.
+func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Admin, error) {
 	if a.hasKey(c) && (c.onCommandLine("api-key-file") || !c.isSet("data-dir")) {
 		return a.connect(ctx, c)
 	}
 	dir := a.DataDir
 	if dir == "" {
-		asked, err := a.admin(c)
+		apiClient, err := a.admin(c)
 		if err != nil {
 			return nil, err
 		}
-		group, err := c.cluster(ctx, asked)
-		if errors.Is(err, errSilent) { // it would not answer at its admin socket either
+		cluster, err := c.getCluster(ctx, apiClient)
+		if errors.Is(err, errUnresponsive) { // the admin socket would not respond either
 			return nil, err
 		}
-		dir = orZero(orZero(group).Node.DataDir)
+		dir = orZero(orZero(cluster).Node.DataDir)
 	}
 	dir, err := c.dataDir(dir)
 	if err != nil {
@@ -201,16 +204,17 @@ func (a *administration) adminClient(ctx context.Context, c *call) (*admin.Admin
 		return nil, err
 	}
 	c.server = "unix://" + path
-	cl, err := client.New(c.server, append([]client.Option{client.WithRetryFor(askAgainFor)}, c.host.options...)...)
+	cl, err := client.New(c.server, append([]client.Option{client.WithRetryFor(readRetryTimeout)}, c.host.clientOptions...)...)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkAnswers(ctx, admin.New(cl)); err != nil {
-		return nil, errors.New(plainError(err) + ". Run this as the sidecar's user or root, on its machine (in a " +
+	if err := c.checkResponsive(ctx, admin.New(cl)); err != nil {
+		return nil, errors.New(errorText(err) + ". Run this as the sidecar's user or root, on its machine (in a " +
 			"container: inside it), with its --data-dir; or use an API key with admin")
 	}
 	return admin.New(cl), nil
 }
 
-// onCommandLine reports whether the command line itself sets the flag.
-func (c *call) onCommandLine(flag string) bool { return c.isSet(flag) && c.origin[flag] == "" }
+// onCommandLine reports whether the flag was set on the command line, rather than by a variable or the configuration
+// file.
+func (c *invocation) onCommandLine(flag string) bool { return c.isSet(flag) && c.origin[flag] == "" }

@@ -18,19 +18,19 @@ const (
 	wrongKey = "another-key-0a9b8c7d6e5f4a3b2c1d0e"
 )
 
-// keyed is a sidecar that wants a key, over TLS or not.
-type keyed struct {
+// authSidecar is a fake sidecar that requires an API key, with or without TLS.
+type authSidecar struct {
 	*httptest.Server
-	mu    sync.Mutex
-	asked []string
+	mu       sync.Mutex
+	requests []string
 }
 
-func newKeyed(t *testing.T, secure bool) *keyed {
+func newAuthSidecar(t *testing.T, secure bool) *authSidecar {
 	t.Helper()
-	k := &keyed{}
+	k := &authSidecar{}
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		k.mu.Lock()
-		k.asked = append(k.asked, r.Method+" "+r.URL.RequestURI())
+		k.requests = append(k.requests, r.Method+" "+r.URL.RequestURI())
 		k.mu.Unlock()
 		switch {
 		case r.Header.Get("Authorization") != "Bearer "+testKey:
@@ -47,13 +47,13 @@ func newKeyed(t *testing.T, secure bool) *keyed {
 			respond(w, 200, nightlyHeld)
 		case strings.HasPrefix(r.URL.Path, "/v1/cluster"):
 			respond(w, 200,
-				`{"id":"c","members":[{"name":"n1","id":"i","address":null,"role":"voter","healthy":true,"last_contact_ms":0,"version":null}],"raft_leader":{"name":"n1","id":"i","address":null},"term":2,"commit_index":5,"applied_index":5,"failure_tolerance":0,"health":`+well+`}`)
+				`{"id":"c","members":[{"name":"n1","id":"i","address":null,"role":"voter","healthy":true,"last_contact_ms":0,"version":null}],"raft_leader":{"name":"n1","id":"i","address":null},"term":2,"commit_index":5,"applied_index":5,"failure_tolerance":0,"health":`+healthyJSON+`}`)
 		default:
 			respond(w, 200, `{"locks":[],"next":null}`)
 		}
 	})
 	k.Server = httptest.NewUnstartedServer(h)
-	k.Config.ErrorLog = log.New(io.Discard, "", 0) // of handshakes that are meant to fail
+	k.Config.ErrorLog = log.New(io.Discard, "", 0) // some handshakes are meant to fail
 	if secure {
 		k.StartTLS()
 	} else {
@@ -63,8 +63,8 @@ func newKeyed(t *testing.T, secure bool) *keyed {
 	return k
 }
 
-// fileWith writes one for a test.
-func fileWith(t *testing.T, name, content string) string {
+// writeTempFile writes content to a temporary file with the given name and returns its path.
+func writeTempFile(t *testing.T, name, content string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -73,14 +73,14 @@ func fileWith(t *testing.T, name, content string) string {
 	return path
 }
 
-func (k *keyed) authority(t *testing.T) string {
+func (k *authSidecar) writeCAFile(t *testing.T) string {
 	t.Helper()
-	return fileWith(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.Certificate().Raw})))
+	return writeTempFile(t, "ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: k.Certificate().Raw})))
 }
 
-func TestEveryCommandSendsItsKey(t *testing.T) {
-	k := newKeyed(t, true)
-	key, ca := fileWith(t, "key", testKey+"\n"), k.authority(t)
+func TestAPIKey_SentByEveryCommand(t *testing.T) {
+	k := newAuthSidecar(t, true)
+	key, ca := writeTempFile(t, "key", testKey+"\n"), k.writeCAFile(t)
 	for name, c := range map[string]struct {
 		args []string
 		code int
@@ -113,7 +113,7 @@ func TestEveryCommandSendsItsKey(t *testing.T) {
 	}
 }
 
-func TestServerFlag_WithoutPort_HasDefaultPort(t *testing.T) {
+func TestServerFlag_NoPort_UsesDefault(t *testing.T) {
 	for server, want := range map[string]string{
 		"10.0.0.1":         "http://10.0.0.1:5625",
 		"[::1]":            "http://[::1]:5625",
@@ -121,14 +121,14 @@ func TestServerFlag_WithoutPort_HasDefaultPort(t *testing.T) {
 		"http://web":       "http://web",
 		"unix:///sidelock": "unix:///sidelock",
 	} {
-		if got := (&connection{Server: server}).url(); got != want {
+		if got := (&clientFlags{Server: server}).url(); got != want {
 			t.Errorf("%s: %s, want %s", server, got, want)
 		}
 	}
 }
 
-func TestRefusalSaysWhereAKeyIsTakenFrom(t *testing.T) {
-	k := newKeyed(t, false)
+func TestAuthFailure_NamesCredentialFlags(t *testing.T) {
+	k := newAuthSidecar(t, false)
 	for _, env := range [][]string{nil, {"SIDELOCK_API_KEY=" + wrongKey}} {
 		out := invoke(t, env, "locks", "--server", k.URL)
 		if out.code != ExitFailed || strings.Contains(out.stderr, wrongKey) {
@@ -136,13 +136,13 @@ func TestRefusalSaysWhereAKeyIsTakenFrom(t *testing.T) {
 		}
 		mustContain(t, out.stderr, "(unauthenticated); name the file of a key with --api-key-file", "$SIDELOCK_API_KEY")
 	}
-	secure := newKeyed(t, true)
+	secure := newAuthSidecar(t, true)
 	out := invoke(t, []string{"SIDELOCK_API_KEY=" + testKey}, "locks", "--server", secure.URL)
 	mustContain(t, out.stderr, "certificate is not trusted here", "--api-ca")
 }
 
-func TestCredentialsThatCannotWorkAreWrongUsage(t *testing.T) {
-	key, junk, ca := fileWith(t, "key", testKey), fileWith(t, "junk", "a b c"), newKeyed(t, true).authority(t)
+func TestCredentials_Invalid_IsUsageError(t *testing.T) {
+	key, junk, ca := writeTempFile(t, "key", testKey), writeTempFile(t, "junk", "a b c"), newAuthSidecar(t, true).writeCAFile(t)
 	for name, c := range map[string]struct {
 		env, args []string
 		want      []string
@@ -163,17 +163,16 @@ func TestCredentialsThatCannotWorkAreWrongUsage(t *testing.T) {
 		}
 		mustContain(t, out.stderr, c.want...)
 	}
-	if out := invoke(t, []string{"SIDELOCK_API_KEY=" + wrongKey}, "locks", "--server", newKeyed(t, false).URL,
+	if out := invoke(t, []string{"SIDELOCK_API_KEY=" + wrongKey}, "locks", "--server", newAuthSidecar(t, false).URL,
 		"--api-key-file", key); out.code != ExitOK {
 		t.Errorf("a flag is stronger than a variable: %s", out.stderr)
 	}
 }
 
-// TestForceTakesTheSocketUnlessAKeyIsSaidMorePlainly: a data directory may stand in the environment
-// for serve.
-func TestForceTakesTheSocketUnlessAKeyIsSaidMorePlainly(t *testing.T) {
-	k := newKeyed(t, false)
-	key := fileWith(t, "key", testKey)
+// SIDELOCK_DATA_DIR may be set only for the sake of serve, so an explicit --api-key-file overrides it.
+func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
+	k := newAuthSidecar(t, false)
+	key := writeTempFile(t, "key", testKey)
 	none := t.TempDir()
 	for name, c := range map[string]struct {
 		env, args []string
@@ -194,7 +193,7 @@ func TestForceTakesTheSocketUnlessAKeyIsSaidMorePlainly(t *testing.T) {
 	}
 }
 
-func TestConnection_KeyOverPlainHTTP_Warns(t *testing.T) {
+func TestAPIKey_OverPlainHTTP_Warns(t *testing.T) {
 	t.Parallel()
 	for server, warns := range map[string]bool{
 		"http://sidecar.example:5625": true, "192.0.2.1:5625": true, "https://sidecar.example:5625": false,
@@ -202,7 +201,7 @@ func TestConnection_KeyOverPlainHTTP_Warns(t *testing.T) {
 	} {
 		for _, key := range []string{testKey, ""} {
 			var stderr strings.Builder
-			if _, err := (&connection{Server: server}).client(&call{env: environment{apiKeyVar: key},
+			if _, err := (&clientFlags{Server: server}).client(&invocation{env: environment{apiKeyVar: key},
 				stderr: &stderr}); err != nil {
 				t.Fatalf("%s: %v", server, err)
 			}

@@ -21,7 +21,7 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
-// devCommand is `sidelock dev`: a group on one machine, made of real processes, to play with.
+// devCommand implements `sidelock dev`, which runs a cluster of real processes on one machine for experimentation.
 type devCommand struct {
 	Nodes        int           `flag:"nodes" placeholder:"N" default:"3" help:"Number of sidecars."`
 	DataDir      string        `flag:"data-dir" placeholder:"DIR" help:"Directory that keeps the data for the next start. Default: a temporary directory."`
@@ -30,19 +30,19 @@ type devCommand struct {
 	LogLevel     string        `flag:"log-level" placeholder:"LEVEL" enum:"debug,info,warn,error" default:"warn" help:"Lowest level to log: debug, info, warn or error."`
 }
 
-// Run starts the group, prints how to use it, and stops it after Ctrl-C.
-func (d *devCommand) Run(c *call) error {
+// Run starts the cluster, prints how to use it, and stops it on Ctrl-C.
+func (d *devCommand) Run(c *invocation) error {
 	if err := checkRange(c, "nodes", d.Nodes, 1, maxDevNodes); err != nil {
 		return err
 	}
 	if err := checkRange(c, "base-port", d.BasePort, 0, 65535-(d.Nodes-1)*devPortStep-1); err != nil {
 		return err
 	}
-	ports, err := devPorts(d.BasePort, d.Nodes)
+	ports, err := allocateDevPorts(d.BasePort, d.Nodes)
 	if err != nil {
 		return err
 	}
-	g := &devGroup{devCommand: *d, published: inContainerNetwork(), env: devEnv(c.env), stdout: c.stdout, stderr: c.stderr}
+	g := &devCluster{devCommand: *d, listenOnAll: inContainerNetwork(), env: devEnv(c.env), stdout: c.stdout, stderr: c.stderr}
 	for i, p := range ports {
 		g.nodes = append(g.nodes, &devNode{name: "n" + strconv.Itoa(i+1), ports: p})
 	}
@@ -53,7 +53,7 @@ func (d *devCommand) Run(c *call) error {
 		g.temporary = true
 		defer os.RemoveAll(g.DataDir)
 	}
-	ctx, release := untilSignal(context.Background(), c.signals, g.kill)
+	ctx, release := withSignalCancel(context.Background(), c.signals, g.kill)
 	defer release()
 	return g.run(ctx)
 }
@@ -69,60 +69,60 @@ func devEnv(env environment) []string {
 	return out
 }
 
-// devGroup is the running group.
-type devGroup struct {
+// devCluster is a running development cluster.
+type devCluster struct {
 	devCommand
 	nodes          []*devNode
-	temporary      bool // DataDir is removed at the end
-	published      bool // the API is on every interface, for `docker run -p`
+	temporary      bool // DataDir is removed on exit
+	listenOnAll    bool // the API listens on all interfaces, for `docker run -p`
 	env            []string
 	stdout, stderr io.Writer
-	formed         atomic.Bool
+	bootstrapped   atomic.Bool
 }
 
-// run runs all nodes until ctx ends. It fails if a node ends before the group has formed.
-func (g *devGroup) run(ctx context.Context) error {
+// run runs all nodes until ctx is done. It fails if a node exits before the cluster has bootstrapped.
+func (g *devCluster) run(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop(nil)
 	for _, n := range g.nodes {
-		running.Go(func() { g.keepRunning(ctx, n, stop) })
+		running.Go(func() { g.superviseNode(ctx, n, stop) })
 	}
-	view, err := g.form(ctx)
+	view, err := g.awaitBootstrap(ctx)
 	if err != nil && ctx.Err() == nil {
 		return err
 	}
 	if err == nil {
-		g.formed.Store(true)
-		g.introduce(view)
+		g.bootstrapped.Store(true)
+		g.printWelcome(view)
 		<-ctx.Done()
 	}
-	if errors.As(context.Cause(ctx), new(*interrupted)) {
+	if errors.As(context.Cause(ctx), new(*signalError)) {
 		return nil
 	}
 	return context.Cause(ctx)
 }
 
-// form waits until every node is ready and knows the Raft leader.
-func (g *devGroup) form(ctx context.Context) (*api.Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, devReadyWithin)
+// awaitBootstrap waits until every node is ready and a Raft leader is known.
+func (g *devCluster) awaitBootstrap(ctx context.Context) (*api.Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, devReadyTimeout)
 	defer cancel()
 	for _, n := range g.nodes {
 		if err := awaitReady(ctx, n.ports.url()); err != nil {
-			return nil, fmt.Errorf("%s is not ready after %s: %w", n, devReadyWithin, err)
+			return nil, fmt.Errorf("%s is not ready after %s: %w", n, devReadyTimeout, err)
 		}
 	}
 	return awaitLeader(ctx, g.nodes[0].ports.url(), "")
 }
 
 // serveArgs returns the command line of a node.
-func (g *devGroup) serveArgs(n *devNode) []string {
+func (g *devCluster) serveArgs(n *devNode) []string {
 	args := []string{
 		"serve", "--node", n.name, "--data-dir", filepath.Join(g.DataDir, n.name),
 		"--cluster-name", "dev", "--cluster-size", strconv.Itoa(len(g.nodes)),
 		"--voters", strconv.Itoa(devVoters(len(g.nodes))), "--form-at-once",
-		"--drain-timeout", devDrain.String(), "--log-level", g.LogLevel, "--log-format", LogText,
+		"--drain-timeout", devDrainTimeout.String(), "--log-level", g.LogLevel, "--log-format", LogText,
 	}
 	if len(g.nodes) > 1 {
 		for _, peer := range g.nodes {
@@ -132,40 +132,39 @@ func (g *devGroup) serveArgs(n *devNode) []string {
 	return append(args, g.listenArgs(n.ports)...)
 }
 
-// listenArgs returns the addresses of a node. For `docker run -p`, the API is on every interface, and the
-// probes of the first node are where the health check of the image looks for them.
-func (g *devGroup) listenArgs(p nodePorts) []string {
-	if !g.published {
+// listenArgs returns the address flags of a node. For `docker run -p`, the API listens on all interfaces, and the
+// first node serves its probes where the image's health check expects them.
+func (g *devCluster) listenArgs(p nodePorts) []string {
+	if !g.listenOnAll {
 		return []string{"--peer-addr", p.peerAddr(), "--api-addr", p.apiAddr()}
 	}
 	return []string{"--peer-addr", p.peerAddr(), "--api-addr", ":" + strconv.Itoa(p.api), "--api-without-tls",
 		"--api-without-keys", "--ops-addr", "127.0.0.1:" + strconv.Itoa(p.api+2)}
 }
 
-// devVoters returns the largest useful number of voters, so that killing nodes shows what the group
-// survives.
+// devVoters returns the largest useful number of voters, so that killing nodes demonstrates how many failures the
+// cluster tolerates.
 func devVoters(nodes int) int { return min(max(nodes-1+nodes%2, 3), maxVoters) }
 
-// majority reports whether that number of nodes is a majority. It assumes that all nodes that ended
-// were voters.
-func (g *devGroup) majority(alive int) bool {
+// hasQuorum reports whether the given number of live nodes is a quorum. It assumes that all nodes that exited were
+// voters.
+func (g *devCluster) hasQuorum(alive int) bool {
 	return alive > min(len(g.nodes), devVoters(len(g.nodes)))/2
 }
 
-// awaitReady returns when the node at url is ready. If ctx ends first, it returns the node's last
-// error.
+// awaitReady waits until the node at url is ready. If ctx is done first, it returns the node's last error.
 func awaitReady(ctx context.Context, url string) error {
-	return poll(ctx, url, func(node *admin.Admin) error {
+	return pollNode(ctx, url, func(node *admin.Admin) error {
 		_, err := node.GetJSON(ctx, "/readyz", nil)
 		return err
 	})
 }
 
-// awaitLeader returns when the node at url knows a Raft leader that does not have the name ended.
-func awaitLeader(ctx context.Context, url, ended string) (view *api.Cluster, err error) {
-	err = poll(ctx, url, func(node *admin.Admin) error {
+// awaitLeader waits until the node at url knows a Raft leader other than oldLeader.
+func awaitLeader(ctx context.Context, url, oldLeader string) (view *api.Cluster, err error) {
+	err = pollNode(ctx, url, func(node *admin.Admin) error {
 		var err error
-		if view, err = node.Cluster(ctx); err == nil && (view.RaftLeader == nil || view.RaftLeader.Name == ended) {
+		if view, err = node.Cluster(ctx); err == nil && (view.RaftLeader == nil || view.RaftLeader.Name == oldLeader) {
 			err = errors.New("no Raft leader is known")
 		}
 		return err
@@ -173,24 +172,24 @@ func awaitLeader(ctx context.Context, url, ended string) (view *api.Cluster, err
 	return view, err
 }
 
-// poll calls ask with a client of the node at url until ask succeeds or ctx ends. If ctx ends
-// first, it returns the last error that ctx did not cause.
-func poll(ctx context.Context, url string, ask func(*admin.Admin) error) error {
+// pollNode calls check with a client for the node at url until check succeeds or ctx is done. In the latter case it
+// returns the last error that was not caused by ctx.
+func pollNode(ctx context.Context, url string, check func(*admin.Admin) error) error {
 	node, err := client.New(url, client.WithRetryFor(0))
 	if err != nil {
 		return err
 	}
-	repeat(ctx, devPollEvery, func() bool {
-		if now := ask(admin.New(node)); now == nil || ctx.Err() == nil || err == nil {
-			err = now
+	pollUntil(ctx, devPollInterval, func() bool {
+		if checkErr := check(admin.New(node)); checkErr == nil || ctx.Err() == nil || err == nil {
+			err = checkErr
 		}
 		return err == nil
 	})
 	return err
 }
 
-// introduce prints the nodes and what to try first.
-func (g *devGroup) introduce(view *api.Cluster) {
+// printWelcome lists the nodes and suggests what to try first.
+func (g *devCluster) printWelcome(view *api.Cluster) {
 	p, kept, leader := &printer{w: g.stdout}, "kept", ""
 	if g.temporary {
 		kept = "removed at the end"
@@ -201,7 +200,7 @@ func (g *devGroup) introduce(view *api.Cluster) {
 		if n.name == view.RaftLeader.Name {
 			leader = pid
 		}
-		nodes = append(nodes, []string{n.name, "http://" + n.ports.host(), pid, roleIn(view, n.name)})
+		nodes = append(nodes, []string{n.name, "http://" + n.ports.host(), pid, describeRole(view, n.name)})
 	}
 	first, last := g.nodes[0].ports.host(), g.nodes[len(g.nodes)-1].ports.host()
 	p.line("A group of %d on this machine, data in %s (%s)\n", len(g.nodes), g.DataDir, kept)
@@ -211,8 +210,8 @@ func (g *devGroup) introduce(view *api.Cluster) {
 	p.line("  curl -d ttl=60s %s/v1/locks/hello", first)
 	p.line("  curl %s/v1/locks/hello", last)
 	switch {
-	case leader == "" || !g.majority(len(g.nodes)-1):
-	case os.Getpid() == 1: // the process IDs are those of a container, in which is no program kill
+	case leader == "" || !g.hasQuorum(len(g.nodes)-1):
+	case os.Getpid() == 1: // these PIDs belong to a container, which has no kill program
 		p.line("To kill a sidecar, add --pid host to `docker run`. Then use: sudo kill -9 PID")
 	default:
 		p.line("Kill the Raft leader and look again:\n  kill -9 %s", leader)
@@ -220,8 +219,8 @@ func (g *devGroup) introduce(view *api.Cluster) {
 	p.line("Ctrl-C stops everything.")
 }
 
-// roleIn returns the role of the node with that name, for people.
-func roleIn(v *api.Cluster, name string) string {
+// describeRole returns the human-readable role of the named node.
+func describeRole(v *api.Cluster, name string) string {
 	if v.RaftLeader != nil && v.RaftLeader.Name == name {
 		return "Raft leader"
 	}
@@ -233,7 +232,7 @@ func roleIn(v *api.Cluster, name string) string {
 	return "not in the group"
 }
 
-// nodePorts are the two ports of one node, on loopback.
+// nodePorts holds a node's two loopback ports.
 type nodePorts struct{ api, peer int }
 
 func (p nodePorts) apiAddr() string  { return "127.0.0.1:" + strconv.Itoa(p.api) }
@@ -243,31 +242,31 @@ func (p nodePorts) url() string      { return "http://" + p.apiAddr() }
 // host returns the address for curl.
 func (p nodePorts) host() string { return "localhost:" + strconv.Itoa(p.api) }
 
-// inContainerNetwork reports whether this is a container with a network of its own. `docker run -p`
-// forwards connections to its interface, not to its loopback.
+// inContainerNetwork reports whether this process runs in a container with its own network namespace. `docker run -p`
+// forwards connections to the container's external interface, not to its loopback interface.
 func inContainerNetwork() bool {
 	_, docker := os.Stat("/.dockerenv")
 	const settings = "/proc/sys/net/core"
 	_, linux := os.Stat(settings)
-	_, machine := os.Stat(settings + "/netdev_max_backlog") // only the first network of a machine has this setting
+	_, machine := os.Stat(settings + "/netdev_max_backlog") // exists only in the initial network namespace
 	return (os.Getpid() == 1 || docker == nil) && linux == nil && errors.Is(machine, fs.ErrNotExist)
 }
 
-// devPorts chooses the ports of count nodes. With base 0 the kernel chooses. All ports are free on
-// return, so another program may still take one.
-func devPorts(base, count int) ([]nodePorts, error) {
-	var taken []net.Listener // all at once, so that the kernel does not offer one twice
+// allocateDevPorts chooses the ports for count nodes. If base is 0, the kernel chooses them. The ports are released
+// before returning, so another program could still take one.
+func allocateDevPorts(base, count int) ([]nodePorts, error) {
+	var reserved []net.Listener // held together so that the kernel does not offer a port twice
 	defer func() {
-		for _, l := range taken {
+		for _, l := range reserved {
 			l.Close()
 		}
 	}()
-	take := func(host string, port int) (int, error) {
+	reserve := func(host string, port int) (int, error) {
 		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 		if err != nil {
 			return 0, fmt.Errorf("nothing was started: %w; --base-port moves all ports", err)
 		}
-		taken = append(taken, l)
+		reserved = append(reserved, l)
 		return l.Addr().(*net.TCPAddr).Port, nil
 	}
 	ports := make([]nodePorts, count)
@@ -278,14 +277,14 @@ func devPorts(base, count int) ([]nodePorts, error) {
 			p.peer = p.api + 1
 		}
 		var err error
-		if p.api, err = take("127.0.0.1", p.api); err != nil {
+		if p.api, err = reserve("127.0.0.1", p.api); err != nil {
 			return nil, err
 		}
-		if p.peer, err = take("127.0.0.1", p.peer); err != nil {
+		if p.peer, err = reserve("127.0.0.1", p.peer); err != nil {
 			return nil, err
 		}
-		// `serve` takes this address too. Other errors mean that this machine lacks IPv6.
-		if _, err := take("::1", p.api); errors.Is(err, syscall.EADDRINUSE) {
+		// `serve` listens on this address too. Any other error means that this machine has no IPv6.
+		if _, err := reserve("::1", p.api); errors.Is(err, syscall.EADDRINUSE) {
 			return nil, err
 		}
 	}

@@ -10,16 +10,16 @@ import (
 	"time"
 )
 
-func TestNodesDieWithDev(t *testing.T) {
+func TestDev_Killed_NodesExit(t *testing.T) {
 	executable, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := newTranscript()
+	out := newOutputBuffer()
 	dev := exec.Command(executable, "dev", "--base-port", "0", "--data-dir", t.TempDir())
 	dev.Env = append(os.Environ(), fakeServeVar+"=ok")
 	dev.Stdout = out
-	dev.WaitDelay = soon
+	dev.WaitDelay = testTimeout
 	if err := dev.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func TestNodesDieWithDev(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		// Only an answered connection is surely the process's own, and not still the kernel's.
+		// Only a response proves that the process has accepted the connection from the kernel's backlog.
 		fmt.Fprintf(conn, "GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		if _, err := conn.Read(make([]byte, 1)); err != nil {
 			t.Fatal(err)
@@ -43,7 +43,7 @@ func TestNodesDieWithDev(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, conn := range conns {
-		if err := conn.SetReadDeadline(time.Now().Add(soon)); err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := io.Copy(io.Discard, conn); os.IsTimeout(err) {

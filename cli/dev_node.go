@@ -14,20 +14,20 @@ import (
 	"syscall"
 )
 
-// devNode is one sidecar of `sidelock dev`.
+// devNode is one node of `sidelock dev`.
 type devNode struct {
-	name  string
-	ports nodePorts
-	pid   atomic.Int64 // of the latest process
-	runs  atomic.Bool
+	name    string
+	ports   nodePorts
+	pid     atomic.Int64 // PID of the most recent process
+	running atomic.Bool
 }
 
 func (n *devNode) String() string { return fmt.Sprintf("%s (PID %d)", n.name, n.pid.Load()) }
 
-// keepRunning runs a node until ctx ends. It starts a node again that has ended. If the group has
-// not formed yet, it calls fail instead.
-func (g *devGroup) keepRunning(ctx context.Context, n *devNode, fail context.CancelCauseFunc) {
-	// Linux kills a child when the *thread* that started it ends: keep this thread.
+// superviseNode runs a node until ctx is done, restarting it whenever it exits. If the node exits before the cluster
+// has bootstrapped, it calls fail instead.
+func (g *devCluster) superviseNode(ctx context.Context, n *devNode, fail context.CancelCauseFunc) {
+	// Linux kills a child when the *thread* that started it exits, so keep this thread alive.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	for {
@@ -35,20 +35,20 @@ func (g *devGroup) keepRunning(ctx context.Context, n *devNode, fail context.Can
 		switch {
 		case ctx.Err() != nil:
 			return
-		case !g.formed.Load():
+		case !g.bootstrapped.Load():
 			fail(fmt.Errorf("%s ended before the group had formed: %w; its log is above", n, err))
 			return
 		}
 		untilRestart, cancel := context.WithTimeout(ctx, g.RestartAfter)
-		g.reportEnd(untilRestart, n, err)
+		g.reportExit(untilRestart, n, err)
 		<-untilRestart.Done()
 		cancel()
 	}
 }
 
-// runNode runs the process of a node and copies its log. When ctx ends, the process gets SIGTERM,
-// and after devStopWithin SIGKILL.
-func (g *devGroup) runNode(ctx context.Context, n *devNode) error {
+// runNode runs a node's process and copies its log. When ctx is done, the process receives SIGTERM, followed by
+// SIGKILL after devStopTimeout.
+func (g *devCluster) runNode(ctx context.Context, n *devNode) error {
 	executable, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("where is this program? %w", err)
@@ -57,7 +57,7 @@ func (g *devGroup) runNode(ctx context.Context, n *devNode) error {
 	cmd.Env = g.env
 	cmd.SysProcAttr = childAttributes()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = devStopWithin
+	cmd.WaitDelay = devStopTimeout
 	output, err := cmd.StderrPipe()
 	if err != nil {
 		return err
@@ -66,35 +66,35 @@ func (g *devGroup) runNode(ctx context.Context, n *devNode) error {
 		return err
 	}
 	n.pid.Store(int64(cmd.Process.Pid))
-	n.runs.Store(true)
-	defer n.runs.Store(false)
-	if g.formed.Load() {
+	n.running.Store(true)
+	defer n.running.Store(false)
+	if g.bootstrapped.Load() {
 		fmt.Fprintf(g.stdout, "%s runs again.\n", n)
 	}
 	copyLines(g.stderr, n.name+" | ", output)
 	return cmd.Wait()
 }
 
-// kill kills all nodes, because of a second Ctrl-C.
-func (g *devGroup) kill() {
+// kill kills all nodes. It is called on the second Ctrl-C.
+func (g *devCluster) kill() {
 	for _, n := range g.nodes {
-		if process, err := os.FindProcess(int(n.pid.Load())); err == nil && n.runs.Load() {
+		if process, err := os.FindProcess(int(n.pid.Load())); err == nil && n.running.Load() {
 			_ = process.Kill()
 		}
 	}
 }
 
-// reportEnd reports that a node has ended, and the Raft leader after that.
-func (g *devGroup) reportEnd(ctx context.Context, n *devNode, err error) {
+// reportExit reports that a node has exited, and then which node is the Raft leader.
+func (g *devCluster) reportExit(ctx context.Context, n *devNode, err error) {
 	var alive []*devNode
 	for _, other := range g.nodes {
-		if other.runs.Load() {
+		if other.running.Load() {
 			alive = append(alive, other)
 		}
 	}
 	fmt.Fprintf(g.stdout, "%s ended: %v; %d of %d go on. It starts again in %s.\n", n, err, len(alive), len(g.nodes),
 		formatDuration(g.RestartAfter))
-	if !g.majority(len(alive)) {
+	if !g.hasQuorum(len(alive)) {
 		fmt.Fprintln(g.stdout, "That is no majority: requests are refused until there is one again.")
 		return
 	}
@@ -103,7 +103,7 @@ func (g *devGroup) reportEnd(ctx context.Context, n *devNode, err error) {
 	}
 }
 
-// copyLines copies whole lines, each in one write and with the prefix, until from ends.
+// copyLines copies lines until EOF. Each line is prefixed and written with a single call.
 func copyLines(to io.Writer, prefix string, from io.Reader) {
 	lines, out := bufio.NewReader(from), log.New(to, prefix, 0)
 	for {

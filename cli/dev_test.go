@@ -22,16 +22,16 @@ import (
 	"time"
 )
 
-// transcript is an output that a test can wait on.
-type transcript struct {
+// outputBuffer collects output and lets a test wait for a pattern to appear in it.
+type outputBuffer struct {
 	mu      sync.Mutex
 	buf     bytes.Buffer
 	changed chan struct{}
 }
 
-func newTranscript() *transcript { return &transcript{changed: make(chan struct{}, 1)} }
+func newOutputBuffer() *outputBuffer { return &outputBuffer{changed: make(chan struct{}, 1)} }
 
-func (tr *transcript) Write(p []byte) (int, error) {
+func (tr *outputBuffer) Write(p []byte) (int, error) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	select {
@@ -41,16 +41,16 @@ func (tr *transcript) Write(p []byte) (int, error) {
 	return tr.buf.Write(p)
 }
 
-func (tr *transcript) String() string {
+func (tr *outputBuffer) String() string {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	return tr.buf.String()
 }
 
-// await returns the groups of the first match.
-func (tr *transcript) await(t *testing.T, pattern string) []string {
+// await waits until the output matches pattern and returns the submatches.
+func (tr *outputBuffer) await(t *testing.T, pattern string) []string {
 	t.Helper()
-	re, late := regexp.MustCompile(pattern), time.After(soon)
+	re, late := regexp.MustCompile(pattern), time.After(testTimeout)
 	for {
 		if m := re.FindStringSubmatch(tr.String()); m != nil {
 			return m
@@ -63,30 +63,30 @@ func (tr *transcript) await(t *testing.T, pattern string) []string {
 	}
 }
 
-// devRun is `sidelock dev` under way, with this test binary as its sidecars.
+// devRun is a running `sidelock dev` that uses this test binary for its nodes.
 type devRun struct {
-	out, log *transcript
+	out, log *outputBuffer
 	signals  chan os.Signal
 	code     chan int
 }
 
 func startDev(t *testing.T, mode string, args ...string) *devRun {
 	t.Helper()
-	d := &devRun{newTranscript(), newTranscript(), make(chan os.Signal, 2), make(chan int, 1)}
+	d := &devRun{newOutputBuffer(), newOutputBuffer(), make(chan os.Signal, 2), make(chan int, 1)}
 	env := []string{fakeServeVar + "=" + mode, "HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir(),
-		// None of these may reach the sidecars.
+		// None of these variables may reach the nodes.
 		"SIDELOCK_JOIN=10.0.0.1:1", "SIDELOCK_VOTERS=x", "KUBERNETES_SERVICE_HOST=10.96.0.1"}
-	c := &call{env: newEnvironment(env), stdout: d.out, stderr: d.log, signals: d.signals, exit: os.Exit}
+	c := &invocation{env: newEnvironment(env), stdout: d.out, stderr: d.log, signals: d.signals, exit: os.Exit}
 	go func() { d.code <- run(append([]string{"dev", "--base-port", "0"}, args...), c) }()
 	return d
 }
 
-func (d *devRun) exit(t *testing.T) int {
+func (d *devRun) awaitExit(t *testing.T) int {
 	t.Helper()
 	select {
 	case code := <-d.code:
 		return code
-	case <-time.After(soon):
+	case <-time.After(testTimeout):
 		t.Fatalf("dev goes on and on:\n%s\n%s", d.out, d.log)
 		return -1
 	}
@@ -94,7 +94,7 @@ func (d *devRun) exit(t *testing.T) int {
 
 var rowPattern = `(?m)^%s +http://localhost:(\d+) +(\d+) +%s$`
 
-func TestDevIntroducesItsNodesAndStopsThemOnCtrlC(t *testing.T) {
+func TestDev_ListsNodesAndStopsThemOnCtrlC(t *testing.T) {
 	dir := t.TempDir()
 	d := startDev(t, "ok", "--data-dir", dir)
 	d.out.await(t, "Ctrl-C stops everything")
@@ -113,7 +113,7 @@ func TestDevIntroducesItsNodesAndStopsThemOnCtrlC(t *testing.T) {
 	mustContain(t, d.out.String(), "A group of 3 on this machine, data in "+dir+" (kept)")
 	d.log.await(t, `(?m)^n3 \| .*msg=serving node=n3 size=3 join="127\.0\.0\.1:\d+ 127\.0\.0\.1:\d+ 127\.0\.0\.1:\d+" at_once=true$`)
 	d.signals <- os.Interrupt
-	if code := d.exit(t); code != ExitOK {
+	if code := d.awaitExit(t); code != ExitOK {
 		t.Errorf("exit code %d", code)
 	}
 	for _, pid := range pids {
@@ -126,7 +126,7 @@ func TestDevIntroducesItsNodesAndStopsThemOnCtrlC(t *testing.T) {
 	}
 }
 
-// kill kills a node whose process ID is in the first match, and returns the ID.
+// kill kills the node whose PID is the first submatch of pattern, and returns that PID.
 func (d *devRun) kill(t *testing.T, pattern string) string {
 	t.Helper()
 	pid := d.out.await(t, pattern)[1]
@@ -137,19 +137,19 @@ func (d *devRun) kill(t *testing.T, pattern string) string {
 	return pid
 }
 
-func TestDev_NodeKilled_StartsAgain(t *testing.T) {
+func TestDev_NodeKilled_Restarts(t *testing.T) {
 	d := startDev(t, "ok", "--restart-after", "1ms")
 	d.out.await(t, "Ctrl-C stops everything")
 	d.kill(t, `(?m)^n3 .* (\d+) +voter$`)
 	d.kill(t, `n3 \(PID (\d+)\) runs again\.`)
 	d.out.await(t, `(?s)runs again.*runs again`)
 	d.signals <- os.Interrupt
-	if code := d.exit(t); code != ExitOK {
+	if code := d.awaitExit(t); code != ExitOK {
 		t.Errorf("exit code %d", code)
 	}
 }
 
-func TestDev_NodeKilled_SaysHowTheOthersGoOn(t *testing.T) {
+func TestDev_NodeKilled_ReportsLeaderAndQuorum(t *testing.T) {
 	d := startDev(t, "ok", "--restart-after", "1h")
 	d.out.await(t, "Ctrl-C stops everything")
 	pid := d.kill(t, `(?m)^n3 .* (\d+) +voter$`)
@@ -158,48 +158,48 @@ func TestDev_NodeKilled_SaysHowTheOthersGoOn(t *testing.T) {
 	d.kill(t, `(?m)^n1 .* (\d+) +voter$`)
 	d.out.await(t, `n1 .* ended: signal: killed; 1 of 3 go on.*\nThat is no majority`)
 	d.signals <- os.Interrupt
-	d.exit(t)
+	d.awaitExit(t)
 }
 
-func TestASecondCtrlCKillsNodesThatDoNotStop(t *testing.T) {
+func TestDev_SecondSignal_KillsStuckNodes(t *testing.T) {
 	d := startDev(t, "stubborn")
 	d.out.await(t, "Ctrl-C stops everything")
 	pid, _ := strconv.Atoi(d.out.await(t, fmt.Sprintf(rowPattern, "n1", "voter"))[2])
 	began := time.Now()
 	d.signals <- os.Interrupt
-	d.signals <- syscall.SIGTERM // the same one, as soon, would be an echo
-	d.exit(t)
+	d.signals <- syscall.SIGTERM // an immediate repeat of the same signal would be ignored
+	d.awaitExit(t)
 	if err := syscall.Kill(pid, 0); err == nil {
 		t.Errorf("process %d is left", pid)
 	}
-	if waited := time.Since(began); waited >= devStopWithin {
+	if waited := time.Since(began); waited >= devStopTimeout {
 		t.Errorf("dev waited %s all the same", waited)
 	}
 }
 
-func TestDevRemovesItsTemporaryDirectory(t *testing.T) {
+func TestDev_RemovesTemporaryDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	d := startDev(t, "ok", "--nodes", "1")
 	dir := d.out.await(t, `A group of 1 on this machine, data in (\S+) \(removed at the end\)`)[1]
 	d.out.await(t, fmt.Sprintf(rowPattern, "n1", "Raft leader"))
 	d.log.await(t, `node=n1 size=1`)
 	d.signals <- syscall.SIGTERM
-	d.exit(t)
+	d.awaitExit(t)
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
 		t.Errorf("%s is left: %v", dir, err)
 	}
 }
 
-func TestDevGivesUpWhenANodeCannotStart(t *testing.T) {
+func TestDev_NodeFailsToStart_Exits(t *testing.T) {
 	d := startDev(t, "broken")
-	if code := d.exit(t); code != ExitFailed {
+	if code := d.awaitExit(t); code != ExitFailed {
 		t.Errorf("exit code %d", code)
 	}
 	d.log.await(t, `n2 \| sidelock serve: the disk is gone`)
 	d.log.await(t, `sidelock dev: n2 \(PID \d+\) ended before the group had formed: exit status 1`)
 }
 
-func TestDev_PortTaken_NamesItAndStartsNothing(t *testing.T) {
+func TestDev_PortInUse_StartsNothing(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -213,12 +213,12 @@ func TestDev_PortTaken_NamesItAndStartsNothing(t *testing.T) {
 	mustContain(t, out.stderr, fmt.Sprintf("nothing was started: listen tcp 127.0.0.1:%d: bind: address already in use", port), "--base-port")
 }
 
-func TestDevPortsAreTenApart(t *testing.T) {
+func TestAllocateDevPorts_AreTenApart(t *testing.T) {
 	var ports []nodePorts
 	var err error
-	for range 20 { // below the ports that the kernel gives to connections, of which a busy machine has thousands
+	for range 20 { // stay below the ephemeral port range, which is crowded on a busy machine
 		base := 10_000 + rand.IntN(20_000)
-		if ports, err = devPorts(base, 3); err != nil {
+		if ports, err = allocateDevPorts(base, 3); err != nil {
 			continue
 		}
 		if want := []nodePorts{{base, base + 1}, {base + 10, base + 11}, {base + 20, base + 21}}; !slices.Equal(ports, want) {
@@ -229,7 +229,7 @@ func TestDevPortsAreTenApart(t *testing.T) {
 	t.Fatal(err)
 }
 
-func TestDevLetsAnOddNumberVote(t *testing.T) {
+func TestDevVoters_IsOdd(t *testing.T) {
 	for nodes, want := range map[int]int{1: 3, 2: 3, 3: 3, 4: 3, 5: 5, 6: 5, 7: 7, 8: 7, 9: 7} {
 		if got := devVoters(nodes); got != want {
 			t.Errorf("%d nodes: %d voters, want %d", nodes, got, want)
@@ -237,9 +237,9 @@ func TestDevLetsAnOddNumberVote(t *testing.T) {
 	}
 }
 
-// notReady answers as a node that is ready at the third request. It calls each at each request
-// before.
-func notReady(t *testing.T, each func()) *httptest.Server {
+// slowStartServer returns a fake node that becomes ready at the third request. It calls each on every earlier
+// request.
+func slowStartServer(t *testing.T, each func()) *httptest.Server {
 	t.Helper()
 	var asked atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -254,19 +254,19 @@ func notReady(t *testing.T, each func()) *httptest.Server {
 	return server
 }
 
-func TestAwaitReady_NodeNotReady_TriesAgain(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+func TestAwaitReady_NodeNotReady_Retries(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := awaitReady(ctx, notReady(t, func() {}).URL); err != nil {
+	if err := awaitReady(ctx, slowStartServer(t, func() {}).URL); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAwaitReady_TimeIsUp_ReturnsLastError(t *testing.T) {
+func TestAwaitReady_Canceled_ReturnsLastError(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	asked := 0
-	server := notReady(t, func() {
+	server := slowStartServer(t, func() {
 		if asked++; asked == 2 {
 			cancel()
 		}
@@ -276,7 +276,7 @@ func TestAwaitReady_TimeIsUp_ReturnsLastError(t *testing.T) {
 	}
 }
 
-func TestTheLeaderThatEndedIsNotNews(t *testing.T) {
+func TestAwaitLeader_IgnoresOldLeader(t *testing.T) {
 	answers := []string{`{"raft_leader":null,"members":[]}`, `{"raft_leader":{"name":"n1"}}`, `not JSON`,
 		`{"raft_leader":{"name":"n3","id":"x","address":"127.0.0.1:1"},"members":[{"name":"n3","role":"voter"}],"term":7}`}
 	var asked atomic.Int32
@@ -284,11 +284,11 @@ func TestTheLeaderThatEndedIsNotNews(t *testing.T) {
 		respond(w, 200, answers[min(int(asked.Add(1)), len(answers))-1])
 	}))
 	defer server.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	view, err := awaitLeader(ctx, server.URL, "n1")
-	if err != nil || view.RaftLeader.Name != "n3" || roleIn(view, "n3") != "Raft leader" ||
-		roleIn(view, "n9") != "not in the group" {
+	if err != nil || view.RaftLeader.Name != "n3" || describeRole(view, "n3") != "Raft leader" ||
+		describeRole(view, "n9") != "not in the group" {
 		t.Errorf("%+v, %v", view, err)
 	}
 }

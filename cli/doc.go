@@ -1,22 +1,22 @@
-// Package cli is sidelock's command line. [Main] runs it. It is not for other modules: any release
-// may change it.
+// Package cli implements the sidelock command line. Its entry point is [Main]. The package is not intended for use by
+// other modules, and any release may change it.
 //
-// Each command has a file with a struct of flags and a Run method, and a line in newRoot in app.go,
-// which makes a command of cobra from them (flags.go). A flag that the command line does not set
-// comes from the environment, else from the configuration file, else from its default.
-// An error about a value names the flag and the origin of the value (errors.go). The caller of Main
-// passes the functions that run or change a node in [App].
+// Each command is a struct of flags with a Run method. newRootCommand in app.go registers it as a cobra command, and
+// flags.go derives the flags from the struct's fields. A flag that is not set on the command line is taken from the
+// environment, then from the configuration file, and finally from its default. An error about a value names both the
+// flag and the source of the value (errors.go). The caller of Main supplies the functions that run or modify a node
+// in [App].
 //
-// A setting of `serve` is a field of [config.Serve], with its default and help, and a rule in
-// serve_validate.go. `serve` and `doctor` apply the same rules. A test compares docs/configuration.md
-// with the flags.
+// Each setting of `serve` is a field of [config.Serve], with its default and help text, plus a rule in
+// serve_validate.go. `serve` and `doctor` apply the same rules. A test checks docs/configuration.md against the
+// flags.
 //
-// Commands that ask a sidecar (list.go, show.go, watch.go, release.go, status.go) connect in connect.go
-// and print through output.go. They show an election in the terms of a lock (entry.go). They return errors
-// of the client unchanged: errors.go says what to do about them. A command whose Run method takes a
-// context ends with the first SIGINT or SIGTERM.
+// Commands that query a sidecar (list.go, show.go, watch.go, release.go, status.go) connect through connect.go and
+// print through output.go. They present an election as a lock whose holder is the leader (resource.go). They return
+// client errors unchanged, and errors.go adds advice to them. A command whose Run method takes a context is canceled
+// by the first SIGINT or SIGTERM.
 //
-// `run` and `elect` wait for a lock or a leadership in hold.go, and run the command under the guard
-// in supervisor.go. The guard ends the command and its whole process group before anybody else can get
-// the lock. The code that depends on the operating system is in child_*.go and job_*.go.
+// `run` and `elect` wait for a lock or leadership in hold.go and run the child command under the supervisor in
+// supervisor.go. The supervisor terminates the command and its whole process group before another client can acquire
+// the lock. Code specific to an operating system is in child_*.go and job_*.go.
 package cli

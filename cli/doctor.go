@@ -9,17 +9,17 @@ import (
 	"github.com/sidelock/sidelock/internal/version"
 )
 
-// doctorCommand is `sidelock doctor`. It takes the settings of serve.
+// doctorCommand implements `sidelock doctor`. It takes the same settings as serve.
 type doctorCommand struct{ serveCommand }
 
 const doctorHelp = `Find what keeps a sidecar from starting or joining: configuration, disk, ports,
 certificates, peers. Run it with the flags, variables and file of serve.`
 
-// Run prints a line for each finding. It fails if one of them is a failure.
-func (v *doctorCommand) Run(ctx context.Context, c *call) error {
-	count := map[doctor.Verdict]int{}
-	v.examine(ctx, c, func(f doctor.Finding) {
-		count[f.Verdict]++
+// Run prints a line for each finding. It returns an error if any check failed.
+func (v *doctorCommand) Run(ctx context.Context, c *invocation) error {
+	count := map[doctor.Severity]int{}
+	v.runChecks(ctx, c, func(f doctor.Finding) {
+		count[f.Severity]++
 		printFinding(c.out, f)
 	})
 	c.out.line("\n%s, %s, %d in order", plural(count[doctor.Fail], "failure"), plural(count[doctor.Warn], "warning"),
@@ -33,13 +33,12 @@ func (v *doctorCommand) Run(ctx context.Context, c *call) error {
 	return nil
 }
 
-// examine makes the checks of serve and, if the configuration is correct, those of the machine and
-// the peers.
-func (v *doctorCommand) examine(ctx context.Context, c *call, add func(doctor.Finding)) {
-	configuration := func(verdict doctor.Verdict, found string) {
-		add(doctor.Finding{Check: doctor.Configuration, Verdict: verdict, Found: found})
+// runChecks validates the configuration as serve does and, if it is valid, checks the machine and the peers.
+func (v *doctorCommand) runChecks(ctx context.Context, c *invocation, add func(doctor.Finding)) {
+	configuration := func(severity doctor.Severity, found string) {
+		add(doctor.Finding{Check: doctor.Configuration, Severity: severity, Message: found})
 	}
-	err := errors.Join(v.check(c), v.noRoute)
+	err := errors.Join(v.check(c), v.routeErr)
 	for _, w := range v.Warnings {
 		configuration(doctor.Warn, w)
 	}
@@ -51,17 +50,17 @@ func (v *doctorCommand) examine(ctx context.Context, c *call, add func(doctor.Fi
 		return
 	}
 	configuration(doctor.OK, "node "+v.Node+", peers dial "+v.PeerAdvertise+", data in "+v.DataDir)
-	doctor.Examine(ctx, v.Serve, version.Get().Version, add)
+	doctor.Run(ctx, v.Serve, version.Get().Version, add)
 }
 
 func printFinding(p *printer, f doctor.Finding) {
-	text := f.Found
+	text := f.Message
 	if f.Subject != "" {
 		text = f.Subject + ": " + text
 	}
-	if f.Do != "" {
-		text += ". What to do: " + f.Do
+	if f.Advice != "" {
+		text += ". What to do: " + f.Advice
 	}
-	// Errors of libraries may have several lines.
-	p.line("%-4s  %-15s  %s", f.Verdict, f.Check, safe(strings.Join(strings.Fields(text), " ")))
+	// Errors from libraries may span several lines.
+	p.line("%-4s  %-15s  %s", f.Severity, f.Check, sanitize(strings.Join(strings.Fields(text), " ")))
 }

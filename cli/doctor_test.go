@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// soundPlace are arguments that leave a doctor nothing to find, and the directory that they name.
-func soundPlace(t *testing.T) (args []string, dir string) {
+// healthyDoctorArgs returns arguments for which doctor finds no problems, and the directory that they refer to.
+func healthyDoctorArgs(t *testing.T) (args []string, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	args = []string{"doctor", "--data-dir", dir + "/d"}
@@ -24,8 +24,8 @@ func soundPlace(t *testing.T) (args []string, dir string) {
 	return args, dir
 }
 
-func TestDoctor_SoundMachine_PrintsLines(t *testing.T) {
-	args, dir := soundPlace(t)
+func TestDoctor_HealthyMachine_PrintsFindings(t *testing.T) {
+	args, dir := healthyDoctorArgs(t)
 	out := invoke(t, nil, args...)
 	if out.code != ExitOK || out.served {
 		t.Fatalf("exit code %d:\n%s%s", out.code, out.stdout, out.stderr)
@@ -44,9 +44,9 @@ func TestDoctor_SoundMachine_PrintsLines(t *testing.T) {
 	}
 }
 
-func TestDoctor_BadConfiguration_ReportsWhatServeRefuses(t *testing.T) {
-	args, _ := soundPlace(t)
-	config := writeFile(t, "voters: 4\n")
+func TestDoctor_BadConfiguration_ReportsSameErrorsAsServe(t *testing.T) {
+	args, _ := healthyDoctorArgs(t)
+	config := writeConfigFile(t, "voters: 4\n")
 	out := invoke(t, []string{"SIDELOCK_ZONE=a b", "SIDELOCK_COLOR=red"}, append(args, "--config", config, "--node", "a b",
 		"--join", "10.0.0.2:5626", "--ops-addr", "nowhere")...)
 	if out.code != ExitFailed {
@@ -75,8 +75,8 @@ func TestDoctor_BadConfiguration_ReportsWhatServeRefuses(t *testing.T) {
 	}
 }
 
-func TestDoctor_FlagsOfServe_AreAccepted(t *testing.T) {
-	args, _ := soundPlace(t)
+func TestDoctor_AcceptsServeFlags(t *testing.T) {
+	args, _ := healthyDoctorArgs(t)
 	out := invoke(t, []string{"SIDELOCK_NODE=from-env"}, args...)
 	mustContain(t, out.stdout, "node from-env")
 	for _, bad := range [][]string{{"--voterz", "3"}, {"stray"}} {

@@ -11,7 +11,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// electCommand is `sidelock elect NAME [-- CMD…]`.
+// electCommand implements `sidelock elect NAME [-- CMD…]`.
 type electCommand struct {
 	Name  string
 	Value string `flag:"value" placeholder:"TEXT" help:"Text about the leader that others can read, such as its address."`
@@ -26,8 +26,8 @@ itself, resign and exit with its code.
 
 Without CMD: print a line when leading and when that is lost. Resign at the end.`
 
-// Run campaigns until a signal, or until the command ends by itself.
-func (e *electCommand) Run(c *call) error {
+// Run campaigns until it receives a signal or the command exits on its own.
+func (e *electCommand) Run(c *invocation) error {
 	if err := e.check(c); err != nil {
 		return err
 	}
@@ -35,8 +35,8 @@ func (e *electCommand) Run(c *call) error {
 	if err != nil {
 		return err
 	}
-	defer h.messages.out.flush()
-	lead := e.announce
+	defer h.progress.out.flush()
+	lead := e.leadWithoutCommand
 	if c.command != nil {
 		lead = e.runWhileLeading
 	}
@@ -44,85 +44,85 @@ func (e *electCommand) Run(c *call) error {
 		leadership, err := h.acquire(func(ctx context.Context) (grant, error) {
 			return h.client.Campaign(ctx, e.Name, e.Value, h.holdOptions())
 		})
-		if errors.As(err, new(*interrupted)) {
-			return nil // a signal while standing by is no failure
+		if errors.As(err, new(*signalError)) {
+			return nil // a signal while on standby is not a failure
 		}
 		if err != nil {
 			return err
 		}
-		if over, err := lead(h, leadership); over || err != nil {
+		if done, err := lead(h, leadership); done || err != nil {
 			return err
 		}
 	}
 }
 
-// check returns an error if a flag is out of range, or if no command follows --.
-func (e *electCommand) check(c *call) error {
+// check returns an error if a flag is out of range or if no command follows --.
+func (e *electCommand) check(c *invocation) error {
 	if len(e.Value) > lease.MaxValueBytes {
-		return c.fault("value", "has %d bytes, at most %d are allowed", len(e.Value), lease.MaxValueBytes)
+		return c.flagError("value", "has %d bytes, at most %d are allowed", len(e.Value), lease.MaxValueBytes)
 	}
 	if c.command != nil {
-		if err := c.needsCommand(); err != nil {
+		if err := c.requireCommand(); err != nil {
 			return err
 		}
 	}
 	return e.holdFlags.check(c)
 }
 
-// runWhileLeading runs the command while the leadership lasts. over reports that the command ended
-// by itself.
-func (e *electCommand) runWhileLeading(h *hold, leadership grant) (over bool, err error) {
-	h.messages.print("leading %s, token %d", e.Name, leadership.Token())
+// runWhileLeading runs the command for as long as the leadership lasts. done reports whether to stop campaigning, as
+// when the command exited on its own.
+func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bool, err error) {
+	h.progress.print("leading %s, token %d", e.Name, leadership.Token())
 	v, err := h.run(leadership)
 	switch {
 	case err != nil:
 		return true, err
-	case v.lost == nil, v.asked: // after SIGINT or SIGTERM the command is not started again
-		return true, exitWith(v.end.code)
+	case v.lost == nil, v.stopRequested: // do not restart the command after SIGINT or SIGTERM
+		return true, exitWith(v.status.code)
 	case v.started:
-		h.messages.print("%s %s; standing for %s again", h.command.name(), v.end.describe(), e.Name)
+		h.progress.print("%s %s; standing for %s again", h.command.name(), v.status.describe(), e.Name)
 	}
 	return false, nil
 }
 
-// announce prints a line when the leadership begins and another one when it ends. over reports
-// that a signal has ended it.
-func (e *electCommand) announce(h *hold, leadership grant) (over bool, err error) {
+// leadWithoutCommand prints one line when leadership is acquired and another when it is lost or released. done
+// reports whether to stop campaigning, as after a signal.
+func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done bool, err error) {
 	suspended, stopDelivery := suspendSignals()
 	defer stopDelivery()
 	ctx, stopFeeding := context.WithCancel(context.Background())
 	defer stopFeeding()
 	go feedWatchdog(ctx, h.c.env)
-	if err := e.print(h.c, "leading", leadership, ""); err != nil {
-		h.release(leadership, verdict{})
+	if err := e.printTransition(h.c, "leading", leadership, ""); err != nil {
+		h.release(leadership, runResult{})
 		return true, err
 	}
-	event, why, suspend := "released", "", false
+	event, reason, suspend := "released", "", false
 	var lost error
 	select {
 	case <-suspended:
-		suspend = true // a stopped program must not keep others from leading
+		suspend = true // a suspended process must not keep others from leading
 	case <-h.c.signals:
-		over = true
+		done = true
 	case <-leadership.Context().Done():
 		lost = context.Cause(leadership.Context())
 		event = "lost"
-		_, why, _ = strings.Cut(whyLost(lost), ": ") // the line names the election
+		_, reason, _ = strings.Cut(describeLoss(lost), ": ") // the line already names the election
 	}
-	// Print first: others may lead soon, and releasing may take a while.
-	err = e.print(h.c, event, leadership, why)
-	h.release(leadership, verdict{lost: lost, started: true})
+	// Print before releasing, because another candidate may take over soon and the release may be slow.
+	err = e.printTransition(h.c, event, leadership, reason)
+	h.release(leadership, runResult{lost: lost, started: true})
 	if suspend {
-		stopOwnGroup()
+		suspendOwnGroup()
 	}
-	return over, err
+	return done, err
 }
 
-// print prints a line about the leadership: leading, lost or released.
-func (e *electCommand) print(c *call, event string, leadership grant, why string) error {
+// printTransition prints a line for a change in leadership: leading, lost or released.
+func (e *electCommand) printTransition(c *invocation, event string, leadership grant, reason string) error {
 	now := time.Now()
 	line := fmt.Sprintf("%s  %-8s  %s  token %d  %s", c.formatTime(now, now), event, e.Name, leadership.Token(),
-		safe(why))
+		sanitize(reason))
 	_, err := fmt.Fprintln(c.stdout, strings.TrimSpace(line))
 	return err
 }

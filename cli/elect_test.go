@@ -12,18 +12,18 @@ import (
 	"time"
 )
 
-// lead grants an election.
-func (h *fakeStream) lead(token int, ttl, validFor time.Duration) {
-	h.say(`{"event":"leading","lease":%q,"token":%d,"ttl_ms":%d,"valid_for_ms":%d}`, h.lease, token, ttl.Milliseconds(),
+// grantLeadership makes the candidate the leader.
+func (h *fakeStream) grantLeadership(token int, ttl, validFor time.Duration) {
+	h.send(`{"event":"leading","lease":%q,"token":%d,"ttl_ms":%d,"valid_for_ms":%d}`, h.lease, token, ttl.Milliseconds(),
 		validFor.Milliseconds())
 }
 
-// electing starts `sidelock elect boss`.
-func electing(t *testing.T, args ...string) (*fakeSidecar, *process, *fakeStream) {
+// startElect starts `sidelock elect boss`.
+func startElect(t *testing.T, args ...string) (*fakeSidecar, *testProcess, *fakeStream) {
 	t.Helper()
 	s := newFakeSidecar(t)
-	p := start(t, s, append([]string{"elect", "boss", "--ttl", long.String()}, args...)...)
-	h := s.next(t)
+	p := startSidelock(t, s, append([]string{"elect", "boss", "--ttl", longTTL.String()}, args...)...)
+	h := s.nextStream(t)
 	if h.path != "/v1/elections/boss/hold" {
 		t.Errorf("asked for %s", h.path)
 	}
@@ -32,31 +32,31 @@ func electing(t *testing.T, args ...string) (*fakeSidecar, *process, *fakeStream
 
 func expectResign(t *testing.T, s *fakeSidecar, h *fakeStream) {
 	t.Helper()
-	d := s.released(t)
+	d := s.nextRelease(t)
 	if d.path != "/v1/elections/boss" || d.lease != h.lease {
 		t.Errorf("resigned %s with lease %q, led with %q", d.path, d.lease, h.lease)
 	}
-	close(d.answered)
+	close(d.proceed)
 }
 
-func TestACandidateSaysWhenItLeadsAndResignsAtASignal(t *testing.T) {
+func TestElect_PrintsTransitionsAndResignsOnSignal(t *testing.T) {
 	t.Parallel()
-	s, p, h := electing(t, "--value", "10.0.0.1:80", "--owner", "me")
+	s, p, h := startElect(t, "--value", "10.0.0.1:80", "--owner", "me")
 	s.on("GET /v1/elections/boss", 200, bossLed)
 	if h.form.Get("value") != "10.0.0.1:80" || h.form.Get("owner") != "me" {
 		t.Errorf("%v", h.form)
 	}
-	h.say(`{"event":"standby","position":1,"lease":%q}`, h.lease)
+	h.send(`{"event":"standby","position":1,"lease":%q}`, h.lease)
 	p.log.await(t, `sidelock elect: waiting for election boss, number 1 in line, web-0 has led for 1m\n`)
-	if asked := s.queries(); slices.Contains(asked, "GET /v1/locks/boss") {
+	if asked := s.requests(); slices.Contains(asked, "GET /v1/locks/boss") {
 		t.Errorf("asked for a lock: %q", asked)
 	}
-	h.lead(17, long, long)
+	h.grantLeadership(17, longTTL, longTTL)
 	p.out.await(t, `(?m)^\d\d:\d\d:\d\d  leading   boss  token 17$`)
-	h.say(`{"event":"lost","reason":"expired"}`)
+	h.send(`{"event":"lost","reason":"expired"}`)
 	p.out.await(t, `(?m)^\d\d:\d\d:\d\d  lost      boss  token 17  expired$`)
-	h = s.next(t) // again
-	h.lead(18, long, long)
+	h = s.nextStream(t) // it campaigns again
+	h.grantLeadership(18, longTTL, longTTL)
 	p.out.await(t, `(?m)  leading   boss  token 18$`)
 	p.signal(syscall.SIGTERM)
 	expectResign(t, s, h)
@@ -64,10 +64,10 @@ func TestACandidateSaysWhenItLeadsAndResignsAtASignal(t *testing.T) {
 	p.out.await(t, `(?m)  released  boss  token 18$`)
 }
 
-func TestACandidateThatStandsByMayBeStopped(t *testing.T) {
+func TestElect_SignalOnStandby_ExitsZero(t *testing.T) {
 	t.Parallel()
-	_, p, h := electing(t, sh("echo ran")...)
-	h.say(`{"event":"standby","position":1,"lease":%q}`, h.lease)
+	_, p, h := startElect(t, shellArgs("echo ran")...)
+	h.send(`{"event":"standby","position":1,"lease":%q}`, h.lease)
 	p.signal(syscall.SIGINT)
 	p.wantExit(ExitOK)
 	if p.out.String() != "" {
@@ -75,29 +75,29 @@ func TestACandidateThatStandsByMayBeStopped(t *testing.T) {
 	}
 }
 
-func TestTheLeadersCommandIsEndedWhenDeposedAndRunAgainWhenItLeadsAgain(t *testing.T) {
+func TestElect_LostThenReelected_RestartsCommand(t *testing.T) {
 	t.Parallel()
-	s, p, h := electing(t, sh("echo leading $SIDELOCK_ELECTION with $FENCING_TOKEN; trap '' TERM; "+forever)...)
-	h.lead(17, long, long)
+	s, p, h := startElect(t, shellArgs("echo leading $SIDELOCK_ELECTION with $FENCING_TOKEN; trap '' TERM; "+loopForever)...)
+	h.grantLeadership(17, longTTL, longTTL)
 	p.out.await(t, "leading boss with 17\n")
-	first := p.pid()
-	p.watch()
-	h.say(`{"event":"lost","reason":"expired"}`)
-	p.quiet()
-	h = s.next(t)
-	if groupLives(first) {
+	first := p.commandPID()
+	p.watchCommand()
+	h.send(`{"event":"lost","reason":"expired"}`)
+	p.awaitCommandDead()
+	h = s.nextStream(t)
+	if groupAlive(first) {
 		t.Error("it stands for election again while something of the command is alive")
 	}
-	h.lead(18, long, long)
+	h.grantLeadership(18, longTTL, longTTL)
 	p.out.await(t, "leading boss with 18\n")
 	p.log.await(t, "standing for boss again")
 	mustContain(t, p.log.String(), "leading boss, token 17", "expired", "sh was ended by SIGKILL; standing for boss again")
 }
 
-func TestACommandThatEndsByItselfResigns(t *testing.T) {
+func TestElect_CommandExits_Resigns(t *testing.T) {
 	t.Parallel()
-	s, p, h := electing(t, sh("exit 5")...)
-	h.lead(17, long, long)
+	s, p, h := startElect(t, shellArgs("exit 5")...)
+	h.grantLeadership(17, longTTL, longTTL)
 	expectResign(t, s, h)
 	p.wantExit(5)
 	if len(s.streams) > 0 {
@@ -105,11 +105,11 @@ func TestACommandThatEndsByItselfResigns(t *testing.T) {
 	}
 }
 
-// TestALossIsToldBeforeItIsGivenBack: a sidecar that hangs would have it told when others lead
-// already.
-func TestALossIsToldBeforeItIsGivenBack(t *testing.T) {
+// If the loss were printed after the release, a hung sidecar could delay it until another candidate is already
+// leading.
+func TestElect_PrintsLossBeforeReleasing(t *testing.T) {
 	t.Parallel()
-	out, err := os.Create(t.TempDir() + "/out") // what is in there has been said, and is not on its way
+	out, err := os.Create(t.TempDir() + "/out") // unlike a pipe, a file shows output as soon as it is written
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,36 +119,36 @@ func TestALossIsToldBeforeItIsGivenBack(t *testing.T) {
 		return err == nil && strings.Contains(string(text), line)
 	}
 	s := newFakeSidecar(t)
-	p := startWith(t, &exec.Cmd{Stdout: out}, s, "elect", "boss", "--ttl", long.String())
-	s.next(t).lead(17, long, 2*time.Second)
-	d := s.released(t)
+	p := startSidelockWith(t, &exec.Cmd{Stdout: out}, s, "elect", "boss", "--ttl", longTTL.String())
+	s.nextStream(t).grantLeadership(17, longTTL, 2*time.Second)
+	d := s.nextRelease(t)
 	if !said("  lost      boss  token 17") {
 		t.Error("it is given back before the loss is told")
 	}
-	close(d.answered)
-	s.next(t).lead(18, long, long)
-	for ticker, late := time.NewTicker(5*time.Millisecond), time.Now().Add(soon); !said("leading   boss  token 18") &&
+	close(d.proceed)
+	s.nextStream(t).grantLeadership(18, longTTL, longTTL)
+	for ticker, late := time.NewTicker(5*time.Millisecond), time.Now().Add(testTimeout); !said("leading   boss  token 18") &&
 		time.Now().Before(late); {
 		<-ticker.C
 	}
 	p.signal(syscall.SIGTERM)
-	d = s.released(t)
+	d = s.nextRelease(t)
 	if !said("  released  boss  token 18") {
 		t.Error("it resigns before that is told")
 	}
-	close(d.answered)
-	p.exit()
+	close(d.proceed)
+	p.awaitExit()
 }
 
-func TestALeaderThatWasToldToStopDoesNotStandAgain(t *testing.T) {
+func TestElect_LostAfterSignal_DoesNotCampaignAgain(t *testing.T) {
 	t.Parallel()
-	s, p, h := electing(t, sh("trap 'echo stopping' TERM; echo ready; "+forever)...)
-	h.lead(17, long, long)
+	s, p, h := startElect(t, shellArgs("trap 'echo stopping' TERM; echo ready; "+loopForever)...)
+	h.grantLeadership(17, longTTL, longTTL)
 	p.out.await(t, "ready")
 	p.signal(syscall.SIGTERM)
 	p.out.await(t, "stopping")
-	h.say(`{"event":"lost","reason":"expired"}`)
-	if code := p.exit(); code != ExitSignal+int(syscall.SIGKILL) {
+	h.send(`{"event":"lost","reason":"expired"}`)
+	if code := p.awaitExit(); code != ExitSignal+int(syscall.SIGKILL) {
 		t.Errorf("exit code %d", code)
 	}
 	if len(s.streams) > 0 {

@@ -19,15 +19,15 @@ import (
 
 const exampleLed = `{"name":"default.example","state":"leading","ttl_ms":2000,"valid_for_ms":2000}`
 
-// answering starts a server that names one leader.
-func answering(t *testing.T, leader string) *httptest.Server {
+// newLeaderServer starts a server that always reports the given leader.
+func newLeaderServer(t *testing.T, leader string) *httptest.Server {
 	t.Helper()
-	s := httptest.NewServer(&leaderAnswers{leader: func(context.Context, time.Duration) string { return leader }})
+	s := httptest.NewServer(&leaderHandler{leader: func(context.Context, time.Duration) string { return leader }})
 	t.Cleanup(s.Close)
 	return s
 }
 
-func request(t *testing.T, method, url string) (response *http.Response, body string) {
+func doRequest(t *testing.T, method, url string) (response *http.Response, body string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, url, nil)
 	if err != nil {
@@ -45,16 +45,16 @@ func request(t *testing.T, method, url string) (response *http.Response, body st
 	return response, string(text)
 }
 
-func TestLeaderAnswers_AnyRequest_SameBytes(t *testing.T) {
+func TestLeaderHandler_AnyRequest_ReturnsSameBytes(t *testing.T) {
 	for leader, want := range map[string]string{"web-0": `{"name":"web-0"}`, "": `{"name":""}`} {
-		s := answering(t, leader)
+		s := newLeaderServer(t, leader)
 		for _, method := range []string{"GET", "POST"} {
 			for _, path := range []string{"/", "//x/../y?z"} {
-				response, body := request(t, method, s.URL+path)
+				response, body := doRequest(t, method, s.URL+path)
 				if response.StatusCode != 200 || body != want {
 					t.Errorf("%s %s: %d, %q, want %q", method, path, response.StatusCode, body, want)
 				}
-				for name := range response.Header { // readiness probes look for the host name in them
+				for name := range response.Header { // readiness probes search the headers for the host name
 					if !slices.Contains([]string{"Content-Length", "Content-Type", "Date"}, name) {
 						t.Errorf("%s %s: header %s", method, path, name)
 					}
@@ -64,49 +64,49 @@ func TestLeaderAnswers_AnyRequest_SameBytes(t *testing.T) {
 	}
 }
 
-func TestLeaderAnswers_Health_SaysIfLeaderIsKnown(t *testing.T) {
+func TestLeaderHandler_Health_ReflectsKnownLeader(t *testing.T) {
 	for leader, want := range map[string]int{"web-0": 200, "": 500} {
-		if response, _ := request(t, "GET", answering(t, leader).URL+"/health"); response.StatusCode != want {
+		if response, _ := doRequest(t, "GET", newLeaderServer(t, leader).URL+"/health"); response.StatusCode != want {
 			t.Errorf("leader %q: %d, want %d", leader, response.StatusCode, want)
 		}
 	}
 }
 
-func TestElector_FlagsOfLeaderElector_AreTaken(t *testing.T) {
+func TestElector_AcceptsLeaderElectorFlags(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.on("POST /v1/elections/kube-system.example", 200, exampleLed)
 	s.on("PUT /v1/elections/kube-system.example", 200, exampleLed)
-	p := start(t, s, "kubernetes-elector", "--id=first", "--election=example", "--id=web-0", "--http=127.0.0.1:0",
+	p := startSidelock(t, s, "kubernetes-elector", "--id=first", "--election=example", "--id=web-0", "--http=127.0.0.1:0",
 		"--election-namespace=kube-system", "--use-cluster-credentials", "--logtostderr=true", "--v=4",
 		"--kubeconfig", "/x", "--namespace=default")
 	p.log.await(t, `answering at 127.0.0.1:\d+`)
 }
 
-func TestElector_SIGTERM_NamesNobodyThenResigns(t *testing.T) {
+func TestElector_SIGTERM_ReportsNoLeaderThenResigns(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.on("POST /v1/elections/default.example", 200, exampleLed)
 	s.on("PUT /v1/elections/default.example", 200, exampleLed)
-	p := start(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0", "--ttl=2s")
+	p := startSidelock(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0", "--ttl=2s")
 	url := "http://" + p.log.await(t, `answering at (127\.0\.0\.1:\d+)`)[1]
 	for name := ""; name != `{"name":"web-0"}`; {
-		_, name = request(t, "GET", url)
+		_, name = doRequest(t, "GET", url)
 	}
 	began := time.Now()
 	p.signal(syscall.SIGTERM)
 	for name := ""; name != `{"name":""}`; {
-		_, name = request(t, "GET", url)
+		_, name = doRequest(t, "GET", url)
 	}
-	d := s.released(t)
+	d := s.nextRelease(t)
 	if took := time.Since(began); took < time.Second {
 		t.Errorf("resigned after %s, an answer stays true for a second", took)
 	}
-	close(d.answered)
+	close(d.proceed)
 	p.wantExit(ExitOK)
 }
 
-func TestElector_WrongFlags_SaysWhatToDo(t *testing.T) {
+func TestElector_InvalidFlags_IsUsageError(t *testing.T) {
 	for _, tc := range []struct {
 		args []string
 		want string
@@ -136,7 +136,7 @@ func TestElector_ManyIdleConnections_AreBounded(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("POST /v1/elections/default.example", 200, exampleLed)
 	s.on("PUT /v1/elections/default.example", 200, exampleLed)
-	p := start(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0")
+	p := startSidelock(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0")
 	addr := p.log.await(t, `answering at (127\.0\.0\.1:\d+)`)[1]
 	for range httpapi.MaxOpsConnections + 1 {
 		c, err := net.Dial("tcp", addr)
@@ -146,7 +146,7 @@ func TestElector_ManyIdleConnections_AreBounded(t *testing.T) {
 		defer c.Close()
 	}
 	p.log.await(t, "clients have too many connections open")
-	if response, _ := request(t, "GET", "http://"+addr); response.StatusCode != http.StatusOK {
+	if response, _ := doRequest(t, "GET", "http://"+addr); response.StatusCode != http.StatusOK {
 		t.Errorf("the next client gets %d", response.StatusCode)
 	}
 	r, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+addr, nil)

@@ -22,15 +22,15 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// usageError says what is wrong with the command line or the configuration, and what to do. Nothing
-// was started.
+// usageError describes a mistake in the command line or configuration and how to fix it. It implies that nothing was
+// started.
 type usageError string
 
 func (e usageError) Error() string { return string(e) }
 
-// fault returns an error about the value of a flag. If the value is from a variable or a file, the
-// error names it.
-func (c *call) fault(flag, format string, args ...any) error {
+// flagError returns a usage error about a flag's value. If the value came from a variable or a file, the error names
+// that source.
+func (c *invocation) flagError(flag, format string, args ...any) error {
 	where := "--" + flag + ": "
 	if origin := c.origin[flag]; origin != "" {
 		where += origin + ": "
@@ -38,25 +38,25 @@ func (c *call) fault(flag, format string, args ...any) error {
 	return usageError(where + fmt.Sprintf(format, args...))
 }
 
-// checkRange returns an error if the value of a flag is not in the range from low to high.
-func checkRange[T int | time.Duration](c *call, flag string, value, low, high T) error {
+// checkRange returns an error if a flag's value is outside the inclusive range from low to high.
+func checkRange[T int | time.Duration](c *invocation, flag string, value, low, high T) error {
 	if value < low || value > high {
-		return c.fault(flag, "%s is not between %s and %s", formatValue(value), formatValue(low), formatValue(high))
+		return c.flagError(flag, "%s is not between %s and %s", formatValue(value), formatValue(low), formatValue(high))
 	}
 	return nil
 }
 
-// checkName returns an error if the value of a flag does not follow the rules for names.
-func (c *call) checkName(flag, name string) error {
+// checkName returns an error if a flag's value is not a valid name.
+func (c *invocation) checkName(flag, name string) error {
 	if err := checkArgument(name); err != nil {
-		return c.fault(flag, "%v", err)
+		return c.flagError(flag, "%v", err)
 	}
 	return nil
 }
 
-// checkArgument returns an error if a name without a flag does not follow the rules for names.
+// checkArgument returns an error if a positional argument is not a valid name.
 func checkArgument(name string) error {
-	if err := lease.ValidName(name); err != nil {
+	if err := lease.ValidateName(name); err != nil {
 		return usageError(fmt.Sprintf("%q is not a name: %s", name, err.Detail))
 	}
 	return nil
@@ -64,24 +64,24 @@ func checkArgument(name string) error {
 
 // isSet reports whether the flag was set on the command line, by a variable or by the configuration
 // file.
-func (c *call) isSet(flag string) bool {
+func (c *invocation) isSet(flag string) bool {
 	_, ok := c.origin[flag]
 	return ok
 }
 
-// checkArguments returns an error if the arguments do not fit the usage line of a command.
+// checkArguments returns an error if the arguments do not match the command's usage line.
 func checkArguments(cmd *cobra.Command, args []string) error {
 	if dash := cmd.ArgsLenAtDash(); dash >= 0 && runsCommand(cmd) {
 		args = args[:dash]
 	}
-	name, most := argumentName(cmd), 0
+	name, maxArgs := argumentName(cmd), 0
 	if name != "" {
-		most = 1
+		maxArgs = 1
 	}
 	switch {
-	case len(args) > most:
-		return fmt.Errorf("unexpected argument %s; usage: %s", args[most], cmd.UseLine())
-	case len(args) < most && name[0] != '[':
+	case len(args) > maxArgs:
+		return fmt.Errorf("unexpected argument %s; usage: %s", args[maxArgs], cmd.UseLine())
+	case len(args) < maxArgs && name[0] != '[':
 		return fmt.Errorf("%s is missing; usage: %s", name, cmd.UseLine())
 	case len(args) > 0 && name != "VALUE":
 		return checkArgument(args[0])
@@ -89,8 +89,8 @@ func checkArguments(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// argumentName returns the name of the argument in the usage line of a command, which has capital letters; ""
-// if it takes none.
+// argumentName returns the uppercase placeholder for the positional argument in the command's usage line, or "" if
+// the command takes none.
 func argumentName(cmd *cobra.Command) string {
 	if words := strings.Fields(cmd.Use); len(words) > 1 && words[1] == strings.ToUpper(words[1]) {
 		return words[1]
@@ -98,34 +98,34 @@ func argumentName(cmd *cobra.Command) string {
 	return ""
 }
 
-// runsCommand reports whether a command runs another one, which follows --.
+// runsCommand reports whether cmd runs a child command given after --.
 func runsCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, "-- CMD") }
 
-// explainFlag explains an error of pflag about the flags of a command.
-func (c *call) explainFlag(cmd *cobra.Command, err error) error {
+// explainFlagError rewrites a pflag parse error into a more helpful message.
+func (c *invocation) explainFlagError(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if unknown.GetSpecifiedShortnames() != "" {
 			return fmt.Errorf("%w: flags begin with --, and an argument that begins with - needs -- before it", err)
 		}
 		return fmt.Errorf("%w; usage: %s; see --help", err, cmd.UseLine())
 	}
-	return c.explainValue(err)
+	return c.explainValueError(err)
 }
 
-// explainValue returns an error of pflag about a value in the form of [call.fault], and any other error
-// unchanged.
-func (c *call) explainValue(err error) error {
+// explainValueError converts a pflag error about a value to the format of [invocation.flagError]. Other errors are
+// returned unchanged.
+func (c *invocation) explainValueError(err error) error {
 	if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
 		f := missing.GetFlag()
-		return c.fault(f.Name, "the value is missing: write --%s %s", f.Name, f.Value.Type())
+		return c.flagError(f.Name, "the value is missing: write --%s %s", f.Name, f.Value.Type())
 	}
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		return c.fault(invalid.GetFlag().Name, "%v", invalid.Unwrap())
+		return c.flagError(invalid.GetFlag().Name, "%v", invalid.Unwrap())
 	}
 	return err
 }
 
-// checkCommand returns the error about an unknown command.
+// checkCommand returns an error if args names an unknown command.
 func checkCommand(parent *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -139,20 +139,19 @@ func checkCommand(parent *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %s; see `%s --help`", args[0], parent.CommandPath())
 }
 
-// explain returns the text of an error: what failed, the cause, and for an error of the client one
-// piece of advice.
-func (c *call) explain(err error) string {
-	text := plainError(err)
+// explain returns the message for err: what failed, why, and, for a client error, one piece of advice.
+func (c *invocation) explain(err error) string {
+	text := errorText(err)
 	if advice := c.advise(err); advice != "" && c.server != "" {
 		text += "; " + advice
 	}
 	return text
 }
 
-// advise returns what to do about an error of the client; "" if the error says it.
-func (c *call) advise(err error) string {
-	_, answered := errors.AsType[*client.Error](err)
-	_, distrusted := errors.AsType[*tls.CertificateVerificationError](err)
+// advise returns advice for a client error, or "" if the error needs none.
+func (c *invocation) advise(err error) string {
+	_, responded := errors.AsType[*client.Error](err)
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	unavailable := errors.Is(err, client.ErrUnavailable)
 	switch {
 	case errorCode(err) == api.Unauthenticated:
@@ -162,15 +161,15 @@ func (c *call) advise(err error) string {
 		return ""
 	case errors.Is(err, client.ErrNotSidelock):
 		return "check --server, which is " + c.server
-	case unavailable && answered:
+	case unavailable && responded:
 		return "`sidelock status` shows what is wrong with the group"
-	case distrusted:
+	case untrusted:
 		return "name the file of the authority with --api-ca"
-	case unavailable && !dialFailed(err) && errors.As(err, new(waitTimeout)):
+	case unavailable && !dialFailed(err) && errors.As(err, new(waitTimeoutError)):
 		return "`sidelock status` shows whether the sidecar hangs or the group has no Raft leader"
-	case unavailable && !dialFailed(err): // it may be another port: a secured peer port just hangs up
+	case unavailable && !dialFailed(err): // possibly the wrong port: a TLS peer port just closes the connection
 		return "look at the log of the sidecar, and check --server, which is " + c.server
-	case unavailable && c.asksHere() && (errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)):
+	case unavailable && c.serverIsLocal() && (errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)):
 		return "no sidecar runs at " + c.server + ": read the end of its log, start it (`sidelock serve --help`), or " +
 			"run `sidelock status` on another machine"
 	case unavailable:
@@ -179,40 +178,40 @@ func (c *call) advise(err error) string {
 	return ""
 }
 
-// asksHere reports whether the asked sidecar is on this machine.
-func (c *call) asksHere() bool {
+// serverIsLocal reports whether the sidecar is on this machine.
+func (c *invocation) serverIsLocal() bool {
 	u, err := url.Parse(c.server)
-	return err == nil && (u.Scheme == "unix" || loopback(u.Hostname()))
+	return err == nil && (u.Scheme == "unix" || isLoopback(u.Hostname()))
 }
 
-// errorCode returns the code of a refusal by the sidecar; "" for other errors.
+// errorCode returns the code of an error response from the sidecar, or "" for any other error.
 func errorCode(err error) string {
-	if refused, ok := errors.AsType[*client.Error](err); ok {
-		return refused.Code
+	if apiErr, ok := errors.AsType[*client.Error](err); ok {
+		return apiErr.Code
 	}
 	return ""
 }
 
-// dialFailed reports whether dialling failed.
+// dialFailed reports whether err is a failure to connect.
 func dialFailed(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// advisedHere lists the error codes for which advise replaces the sidecar's own advice, which is
-// for callers of the API.
-var advisedHere = []string{api.NoLeader, api.NoQuorum, api.Unauthenticated}
+// codesWithCLIAdvice lists the error codes for which advise replaces the sidecar's own advice, which is written for
+// API callers.
+var codesWithCLIAdvice = []string{api.NoLeader, api.NoQuorum, api.Unauthenticated}
 
-// plainError returns the text of an error without the program's name, with which errors of the client
-// begin: report prints it. The text of an earlier attempt may have it too, and so may the path of a
-// file, where it stays.
-func plainError(err error) string {
-	if refused, ok := err.(*client.Error); ok && slices.Contains(advisedHere, refused.Code) {
-		short := *refused
+// errorText returns the message of err without the "sidelock: " prefix of client errors, because reportError prints
+// the program name itself. The prefix is also removed from the embedded errors of earlier attempts, but not from file
+// paths.
+func errorText(err error) string {
+	if apiErr, ok := err.(*client.Error); ok && slices.Contains(codesWithCLIAdvice, apiErr.Code) {
+		short := *apiErr
 		short.Detail = ""
 		err = &short
 	}
-	return programName.ReplaceAllString(err.Error(), "$1")
+	return programPrefix.ReplaceAllString(err.Error(), "$1")
 }
 
-var programName = regexp.MustCompile(`(^|\n|[:;(] ?)sidelock: `)
+var programPrefix = regexp.MustCompile(`(^|\n|[:;(] ?)sidelock: `)

@@ -17,19 +17,19 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// addFlags adds a flag to cmd for each field of the struct that has a tag flag. The value of the
-// tag is the name of the flag, and any aliases. The other tags are:
+// addFlags adds a flag to cmd for each struct field that has a "flag" tag. The tag's value is the flag's name,
+// followed by any aliases. The other tags are:
 //
-//	help         the text of the flag in --help
-//	placeholder  what --help shows as the value
+//	help         the flag's description in --help
+//	placeholder  the name of the value in --help
 //	default      the value if the flag is not set
 //	enum         the allowed values
 //	required     the flag must be set
-//	env          a variable can set the flag; of an embedded struct: all its flags
-//	secure       an empty variable is an error: it must not switch security off
-//	hidden       --help does not show the flag
+//	env          a variable can set the flag; on an embedded struct, all of its flags
+//	secure       an empty variable is an error, so that it cannot disable security
+//	hidden       the flag is omitted from --help
 func addFlags(cmd *cobra.Command, fields reflect.Value) {
-	cmd.Flags().SortFlags = false // the fields have a useful order
+	cmd.Flags().SortFlags = false // keep the order of the fields
 	for _, field := range reflect.VisibleFields(fields.Type()) {
 		names, ok := field.Tag.Lookup("flag")
 		if !ok {
@@ -40,23 +40,23 @@ func addFlags(cmd *cobra.Command, fields reflect.Value) {
 			_, env := fields.Type().FieldByIndex(field.Index[:depth+1]).Tag.Lookup("env")
 			v.env = v.env || env
 		}
-		standard, enum := v.Get("default"), v.Get("enum")
-		if standard != "" {
-			if err := v.Set(standard); err != nil {
+		defaultValue, enum := v.Get("default"), v.Get("enum")
+		if defaultValue != "" {
+			if err := v.Set(defaultValue); err != nil {
 				panic(fmt.Sprintf("default of --%s: %v", names, err))
 			}
 			v.changed = false
 		}
 		for name := range strings.SplitSeq(names, ",") {
-			f := &pflag.Flag{Name: name, Usage: v.Get("help"), Value: v, DefValue: standard, Hidden: v.has("hidden")}
-			if configurable(f) {
+			f := &pflag.Flag{Name: name, Usage: v.Get("help"), Value: v, DefValue: defaultValue, Hidden: v.hasTag("hidden")}
+			if isConfigurable(f) {
 				f.Usage += " ($" + envName(name) + ")"
 			}
 			if v.Type() == "bool" {
 				f.NoOptDefVal = "true"
 			}
 			cmd.Flags().AddFlag(f)
-			if v.has("required") {
+			if v.hasTag("required") {
 				_ = cmd.MarkFlagRequired(name) // fails only if there is no such flag
 			}
 			if enum != "" {
@@ -67,23 +67,23 @@ func addFlags(cmd *cobra.Command, fields reflect.Value) {
 	}
 }
 
-// configurable reports whether variables and the configuration file may set the flag. They describe a
-// sidecar, and how to reach it. Options of one run have no variable, because it would reach the
-// commands inside a job.
-func configurable(f *pflag.Flag) bool {
+// isConfigurable reports whether the flag may be set by an environment variable or the configuration file. Only flags
+// that describe a sidecar or how to reach it are configurable. Per-invocation options have no variable, because
+// sidelock commands nested inside a job would inherit it.
+func isConfigurable(f *pflag.Flag) bool {
 	v, ours := f.Value.(*flagValue)
 	return ours && v.env
 }
 
-// flagValue sets a field of a command from text. It implements pflag.Value.
+// flagValue implements pflag.Value for a field of a command struct.
 type flagValue struct {
 	field reflect.Value
 	reflect.StructTag
-	env     bool // a variable can set it
-	changed bool // a list has items other than its default
+	env     bool // an environment variable can set the flag
+	changed bool // a list's default has been replaced
 }
 
-func (v *flagValue) has(tag string) bool {
+func (v *flagValue) hasTag(tag string) bool {
 	_, ok := v.Lookup(tag)
 	return ok
 }
@@ -96,15 +96,15 @@ func (v *flagValue) Type() string {
 	return v.Get("placeholder")
 }
 
-// String returns the present value.
+// String returns the current value.
 func (v *flagValue) String() string { return fmt.Sprint(v.field) }
 
-// Set decodes a value. A list gets further items each time.
+// Set parses text into the field. For a list, each call appends items.
 func (v *flagValue) Set(text string) (err error) {
 	if text == "" {
 		return errors.New("the value is empty: leave it out, or name one")
 	}
-	if strings.HasPrefix(text, "--") { // pflag takes the next flag for a missing value
+	if strings.HasPrefix(text, "--") { // pflag consumes the next flag if the value is missing
 		return fmt.Errorf("the value is missing: %q begins with --", text)
 	}
 	if path := slices.Contains([]string{"DIR", "FILE", "PATH"}, v.Type()); path && strings.ContainsAny(text[:1], `"'`) {
@@ -143,8 +143,7 @@ func (v *flagValue) Set(text string) (err error) {
 	return nil
 }
 
-// addItems adds the items of a text with commas between them. It drops spaces around items, and
-// repeated items.
+// addItems appends the comma-separated items in text to list, trimming spaces and skipping duplicates.
 func addItems(list *[]string, text string) error {
 	for item := range strings.SplitSeq(text, ",") {
 		item = strings.TrimSpace(item)
@@ -160,7 +159,7 @@ func addItems(list *[]string, text string) error {
 
 const envPrefix = "SIDELOCK_"
 
-// envName returns the variable of a flag: SIDELOCK_DATA_DIR of --data-dir.
+// envName returns the environment variable for a flag, such as SIDELOCK_DATA_DIR for --data-dir.
 func envName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
@@ -178,25 +177,25 @@ func newEnvironment(env []string) environment {
 	return e
 }
 
-// setting is the value of a flag from outside the command line.
-type setting struct {
+// flagSetting is a flag value from the environment or the configuration file.
+type flagSetting struct {
 	value  string
 	origin string // "SIDELOCK_VOTERS" or "sidelock.yaml:3"
 }
 
-// readSources sets the flags that the command line does not set: from the environment, else from
+// loadEnvAndConfig fills in the flags that are not set on the command line, first from the environment and then from
 // the configuration file. It records the origin of each flag.
-func (c *call) readSources(flags *pflag.FlagSet) error {
+func (c *invocation) loadEnvAndConfig(flags *pflag.FlagSet) error {
 	flags.Visit(func(f *pflag.Flag) { c.origin[f.Name] = "" })
-	variables := map[string]setting{}
+	variables := map[string]flagSetting{}
 	flags.VisitAll(func(f *pflag.Flag) {
-		// An empty variable counts as not set, because Compose files and charts write X=${X}.
+		// An empty variable counts as unset, because Compose files and Helm charts write X=${X}.
 		name := envName(f.Name)
-		if value, set := c.env[name]; set && configurable(f) && (value != "" || f.Value.(*flagValue).has("secure")) {
-			variables[f.Name] = setting{value, name}
+		if value, set := c.env[name]; set && isConfigurable(f) && (value != "" || f.Value.(*flagValue).hasTag("secure")) {
+			variables[f.Name] = flagSetting{value, name}
 		}
 	})
-	if err := c.apply(variables, flags); err != nil {
+	if err := c.applySettings(variables, flags); err != nil {
 		return err
 	}
 	if !c.isSet("config") {
@@ -206,23 +205,23 @@ func (c *call) readSources(flags *pflag.FlagSet) error {
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
 	}
-	return c.apply(file, flags)
+	return c.applySettings(file, flags)
 }
 
-// apply sets the flags that are not set yet. Its error has a line for each wrong value.
-func (c *call) apply(settings map[string]setting, flags *pflag.FlagSet) error {
+// applySettings sets the flags that are not yet set. The returned error has one line for each invalid value.
+func (c *invocation) applySettings(settings map[string]flagSetting, flags *pflag.FlagSet) error {
 	var errs []error
 	flags.VisitAll(func(f *pflag.Flag) {
 		if s, ok := settings[f.Name]; ok && !f.Changed {
 			c.origin[f.Name] = s.origin
-			errs = append(errs, c.explainValue(flags.Set(f.Name, s.value)))
+			errs = append(errs, c.explainValueError(flags.Set(f.Name, s.value)))
 		}
 	})
 	return errors.Join(errs...)
 }
 
-// readConfigFile reads a YAML mapping of flags, without their dashes, to values.
-func readConfigFile(path string, flags *pflag.FlagSet) (map[string]setting, error) {
+// readConfigFile reads a YAML mapping from flag names, without the leading dashes, to values.
+func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -235,11 +234,11 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]setting, erro
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: it has more than one document: leave out the --- between them", path)
 	}
-	settings := map[string]setting{}
+	settings := map[string]flagSetting{}
 	for key, value := range keys {
 		origin := fmt.Sprintf("%s:%d", path, value.Line)
 		flag := flags.Lookup(key)
-		if flag == nil || key == "config" || !configurable(flag) {
+		if flag == nil || key == "config" || !isConfigurable(flag) {
 			return nil, fmt.Errorf("%s: unknown key %q: keys are the flags of this command, without dashes", origin,
 				key)
 		}
@@ -252,19 +251,19 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]setting, erro
 		if err != nil {
 			return nil, fmt.Errorf("%s: %s: %w", origin, key, err)
 		}
-		settings[key] = setting{strings.Join(items, ","), origin}
+		settings[key] = flagSetting{strings.Join(items, ","), origin}
 	}
 	return settings, nil
 }
 
-// unknownVariables warns of each SIDELOCK_* variable that no command reads. Other programs and
-// releases may read it, so it is no error. Kubernetes sets SIDELOCK_SERVICE_* and SIDELOCK_PORT*
-// for a service that is called sidelock.
+// unknownVariables returns a warning for each SIDELOCK_* variable that no command reads. This is not an error,
+// because other programs or releases may read the variable. SIDELOCK_SERVICE_* and SIDELOCK_PORT* are exempt, because
+// Kubernetes sets them for a service named sidelock.
 func unknownVariables(root *cobra.Command, env environment) (warnings []string) {
 	known := []string{lockVar, electionVar, heldVar, roundVar, apiKeyVar}
 	for _, command := range root.Commands() {
 		command.Flags().VisitAll(func(f *pflag.Flag) {
-			if configurable(f) {
+			if isConfigurable(f) {
 				known = append(known, envName(f.Name))
 			}
 		})

@@ -10,10 +10,10 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// handoverCommand is `sidelock handover NAME`.
+// handoverCommand implements `sidelock handover NAME`.
 type handoverCommand struct {
 	Name string
-	administration
+	adminFlags
 }
 
 const handoverHelp = `Let the next candidate of an election lead: the one that has waited longest. The
@@ -22,8 +22,8 @@ leader stops its work first. If it stands again, it is the last in the queue.
 Like release --force, this needs a sidecar on this machine and its user or root,
 or an API key with admin.`
 
-// Run ends the leadership, and waits until another candidate leads.
-func (h *handoverCommand) Run(ctx context.Context, c *call) error {
+// Run force-releases the current leadership and waits until another candidate takes over.
+func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
 	cl, err := h.adminClient(ctx, c)
 	if err != nil {
 		return err
@@ -35,13 +35,13 @@ func (h *handoverCommand) Run(ctx context.Context, c *call) error {
 	case before.Leader == nil:
 		return fmt.Errorf("nothing was done: nobody leads election %s", h.Name)
 	case len(before.Candidates) == 0:
-		return fmt.Errorf("nothing was done: only %s stands for election %s", safe(before.Leader.Owner), h.Name)
+		return fmt.Errorf("nothing was done: only %s stands for election %s", sanitize(before.Leader.Owner), h.Name)
 	}
-	done, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token, "handed over to the next candidate",
+	released, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token, "handed over to the next candidate",
 		false)
 	switch stale, unknown := errors.Is(err, client.ErrStaleToken), errors.Is(err, client.ErrOutcomeUnknown); {
-	case stale && unknown: // the leadership has ended, probably by an attempt whose response was lost
-		done = &api.Forced{Owner: before.Leader.Owner, Token: before.Leader.Token}
+	case stale && unknown: // probably released by an attempt whose response was lost
+		released = &api.Forced{Owner: before.Leader.Owner, Token: before.Leader.Token}
 	case stale:
 		return fmt.Errorf("nothing was done: the leader of election %s has just changed", h.Name)
 	case unknown:
@@ -49,24 +49,24 @@ func (h *handoverCommand) Run(ctx context.Context, c *call) error {
 	case err != nil:
 		return err
 	}
-	within := done.FreeIn.Duration() + handoverWithin
-	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("nobody leads election %s after %s", h.Name,
-		formatDuration(within)))
+	timeout := released.FreeIn.Duration() + handoverTimeout
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("nobody leads election %s after %s", h.Name,
+		formatDuration(timeout)))
 	defer cancel()
 	var after *api.Election
-	repeat(ctx, handoverLookEvery, func() bool {
+	pollUntil(ctx, handoverPollInterval, func() bool {
 		after, err = cl.GetElection(ctx, h.Name)
-		return err == nil && after.Leader != nil && after.Leader.Token > done.Token
+		return err == nil && after.Leader != nil && after.Leader.Token > released.Token
 	})
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	c.out.line("election %s: %s leads after %s", h.Name, safe(after.Leader.Owner), safe(done.Owner))
+	c.out.line("election %s: %s leads after %s", h.Name, sanitize(after.Leader.Owner), sanitize(released.Owner))
 	return nil
 }
 
-// The bounds of `sidelock handover`.
+// Timing of `sidelock handover`.
 const (
-	handoverWithin    = 5 * time.Second // for the next candidate, once the leader has stopped
-	handoverLookEvery = 50 * time.Millisecond
+	handoverTimeout      = 5 * time.Second // for the next candidate to take over after the leader stops
+	handoverPollInterval = 50 * time.Millisecond
 )

@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Job control. A command runs in a process group of its own, which is not the terminal's foreground
-// group. This process receives Ctrl-C and Ctrl-Z and passes them on. The kernel stops a command
-// that reads from the terminal (an editor, a password prompt, a shell) with SIGTTIN or SIGTTOU.
-// This process then makes the command's group the foreground group and resumes it. A command never
-// runs while the terminal has stopped this process, which could not end it before the deadline.
+// This file implements job control. A command runs in its own process group, which is not the terminal's foreground
+// group, so this process receives Ctrl-C and Ctrl-Z and forwards them. If the command reads from the terminal (an
+// editor, a password prompt, a shell), the kernel stops it with SIGTTIN or SIGTTOU. This process then moves the
+// command's group to the foreground and resumes it. The command never runs while the terminal has suspended this
+// process, which would be unable to terminate it before the deadline.
 
-// forwardedSignals returns the signals that a command gets, beyond SIGINT and SIGTERM. The
-// returned function stops the delivery. A signal that was ignored when this process began stays
-// ignored, also by the command.
+// forwardedSignals returns a channel of the signals, other than SIGINT and SIGTERM, that are forwarded to the
+// command, and a function that stops their delivery. A signal that was ignored when this process started remains
+// ignored, by the command as well.
 func forwardedSignals() (<-chan os.Signal, func()) {
 	ch := make(chan os.Signal, 16)
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
@@ -28,15 +28,15 @@ func forwardedSignals() (<-chan os.Signal, func()) {
 			signal.Notify(ch, s)
 		}
 	}
-	// A write to a closed stderr must not end this process before the command. The command's own
-	// SIGPIPE is not changed.
+	// A write to a closed stderr must not kill this process before the command. The command's own handling of SIGPIPE
+	// is unaffected.
 	drop := make(chan os.Signal, 1)
 	signal.Notify(drop, syscall.SIGPIPE)
 	return ch, func() { signal.Stop(ch); signal.Stop(drop) }
 }
 
-// suspendSignals returns a channel that receives Ctrl-Z, and a function that stops the delivery.
-// The first process of a container cannot be stopped.
+// suspendSignals returns a channel that receives Ctrl-Z, and a function that stops the delivery. It receives nothing
+// in a container's init process, which cannot be suspended.
 func suspendSignals() (<-chan os.Signal, func()) {
 	ch := make(chan os.Signal, 1)
 	if os.Getpid() != 1 && !signal.Ignored(syscall.SIGTSTP) {
@@ -45,23 +45,23 @@ func suspendSignals() (<-chan os.Signal, func()) {
 	return ch, func() { signal.Stop(ch) }
 }
 
-// ignoreSIGTTOU ignores SIGTTOU. Otherwise a message could stop this process while the command has
-// the terminal (stty tostop). It could then not end the command in time. A command must not inherit
-// this: see catchSIGTTOU.
+// ignoreSIGTTOU ignores SIGTTOU. Otherwise, with stty tostop, printing a message while the command owns the terminal
+// would suspend this process, which could then not terminate the command in time. A command must not inherit this
+// setting; see catchSIGTTOU.
 func ignoreSIGTTOU() { signal.Ignore(syscall.SIGTTOU) }
 
-// catchSIGTTOU undoes ignoreSIGTTOU for the next child. A child inherits ignored signals, also
-// after signal.Reset, but not caught ones: so catchSIGTTOU catches the signal.
+// catchSIGTTOU undoes ignoreSIGTTOU for the next child. It installs a handler because a child inherits ignored
+// signals, even after signal.Reset, but not caught ones.
 func catchSIGTTOU() {
 	if signal.Ignored(syscall.SIGTTOU) {
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGTTOU)
 	}
 }
 
-// jobControl is the terminal that controls this process, if there is one.
+// jobControl manages this process's controlling terminal, if it has one.
 type jobControl struct {
-	tty   *os.File
-	given bool // the command's group is in the foreground
+	tty               *os.File
+	childInForeground bool // the command's group owns the terminal
 }
 
 func openJobControl() jobControl {
@@ -75,45 +75,45 @@ func openJobControl() jobControl {
 // close makes this process's group the foreground group again.
 func (j *jobControl) close() {
 	if j.tty != nil {
-		j.takeBack()
+		j.reclaimTerminal()
 		j.tty.Close()
 	}
 }
 
-// give makes a group the terminal's foreground group, and reports whether it is. It does nothing if
-// the foreground group is neither this process's group nor that one.
-func (j *jobControl) give(group int) bool {
+// giveTerminal makes group the terminal's foreground process group and reports whether it now is. It does nothing if
+// some third group is in the foreground.
+func (j *jobControl) giveTerminal(group int) bool {
 	if j.tty == nil {
 		return false
 	}
-	switch front, err := unix.IoctlGetInt(int(j.tty.Fd()), unix.TIOCGPGRP); {
+	switch foreground, err := unix.IoctlGetInt(int(j.tty.Fd()), unix.TIOCGPGRP); {
 	case err != nil:
 		return false
-	case front == group:
+	case foreground == group:
 		return true
-	case front != unix.Getpgrp():
+	case foreground != unix.Getpgrp():
 		return false
 	}
-	j.given = j.setFront(group)
-	return j.given
+	j.childInForeground = j.setForeground(group)
+	return j.childInForeground
 }
 
-// takeBack makes this process's group the foreground group again.
-func (j *jobControl) takeBack() {
-	if j.given {
-		j.setFront(unix.Getpgrp())
-		j.given = false
+// reclaimTerminal makes this process's group the foreground group again.
+func (j *jobControl) reclaimTerminal() {
+	if j.childInForeground {
+		j.setForeground(unix.Getpgrp())
+		j.childInForeground = false
 	}
 }
 
-// setFront sets the foreground group. Call it after ignoreSIGTTOU: from the background it causes
-// SIGTTOU.
-func (j *jobControl) setFront(group int) bool {
+// setForeground sets the foreground process group. It must be called after ignoreSIGTTOU, because calling it from the
+// background raises SIGTTOU.
+func (j *jobControl) setForeground(group int) bool {
 	return unix.IoctlSetPointerInt(int(j.tty.Fd()), unix.TIOCSPGRP, group) == nil
 }
 
-// pass passes a signal on to the command.
-func (g *guard) pass(ch *child, s os.Signal) {
+// forwardSignal forwards a signal to the command.
+func (g *supervisor) forwardSignal(ch *childProcess, s os.Signal) {
 	if s == syscall.SIGTSTP {
 		g.suspend(ch)
 		return
@@ -121,54 +121,54 @@ func (g *guard) pass(ch *child, s os.Signal) {
 	ch.signal(s)
 }
 
-// childStopped handles a stop of the command by job control.
-func (g *guard) childStopped(ch *child, s syscall.Signal) {
+// handleChildStop reacts to the command being stopped by job control.
+func (g *supervisor) handleChildStop(ch *childProcess, s syscall.Signal) {
 	switch {
 	case s == syscall.SIGTTIN || s == syscall.SIGTTOU:
-		if g.job.give(ch.group) {
+		if g.job.giveTerminal(ch.pgid) {
 			ch.signalGroup(syscall.SIGCONT)
 		} else {
-			g.suspend(ch) // until the shell puts this job into the foreground
+			g.suspend(ch) // until the shell moves this job to the foreground
 		}
-	case s == syscall.SIGTSTP && g.job.given:
+	case s == syscall.SIGTSTP && g.job.childInForeground:
 		g.suspend(ch)
 	}
-	// Another stop was sent to the command alone, and its sender will resume it.
+	// Any other stop signal was sent to the command alone, and its sender will resume it.
 }
 
-// suspend stops the command and this process's own group, as Ctrl-Z does, until the shell resumes
-// them. It then resumes the command only if the lock is still held. If no shell could resume them,
-// as under ssh -t, both go on after a second. Otherwise the lock would be held for ever.
-func (g *guard) suspend(ch *child) {
+// suspend stops the command and this process's own group, as Ctrl-Z does, until the shell resumes the job. The
+// command is then resumed only if the lock is still held. If there is no shell to resume the job, as under ssh -t,
+// both continue after a second, because the lock would otherwise be held forever.
+func (g *supervisor) suspend(ch *childProcess) {
 	if os.Getpid() == 1 {
-		return // the first process of a container cannot be stopped
+		return // a container's init process cannot be suspended
 	}
 	ch.signalAll(syscall.SIGSTOP)
-	given := g.job.given
-	g.job.takeBack()
-	began := time.Now()
-	stopOwnGroup()
-	if g.lost() != nil { // the client has read all that the sidecar sent meanwhile
-		g.suspended = time.Since(began)
+	wasForeground := g.job.childInForeground
+	g.job.reclaimTerminal()
+	start := time.Now()
+	suspendOwnGroup()
+	if g.lossCause() != nil { // the client has caught up on all that the sidecar sent meanwhile
+		g.suspendedFor = time.Since(start)
 		return
 	}
-	if given {
-		g.job.give(ch.group)
+	if wasForeground {
+		g.job.giveTerminal(ch.pgid)
 	}
 	ch.signalAll(syscall.SIGCONT)
 }
 
-// stopOwnGroup stops the group of this process and returns when it is resumed. The kernel does not
-// stop a group that no shell could resume; stopOwnGroup then returns after stopWithin. The kernel
-// makes this exception for the signals of job control, not for SIGSTOP. stopOwnGroup sends SIGTTIN
-// instead of SIGTSTP, because Go's runtime catches SIGTSTP for good after the first signal.Notify.
-func stopOwnGroup() {
+// suspendOwnGroup stops this process's group and returns when it is resumed. The kernel does not stop an orphaned
+// process group, which no shell could resume; in that case suspendOwnGroup returns after suspendTimeout. This
+// exception applies to the job control signals but not to SIGSTOP. SIGTTIN is used instead of SIGTSTP because the Go
+// runtime catches SIGTSTP permanently after the first signal.Notify.
+func suspendOwnGroup() {
 	resumed := make(chan os.Signal, 1)
 	signal.Notify(resumed, syscall.SIGCONT)
 	defer signal.Stop(resumed)
 	_ = syscall.Kill(0, syscall.SIGTTIN)
 	select {
 	case <-resumed:
-	case <-time.After(stopWithin): // the stop takes effect a moment later, if at all
+	case <-time.After(suspendTimeout): // the stop takes effect asynchronously, if at all
 	}
 }

@@ -6,66 +6,65 @@ import (
 	"github.com/sidelock/sidelock/internal/bootstrap"
 )
 
-// The bounds of configuration values. Each is far above sensible use. A typing error then causes an
-// error message, and not a machine that hangs.
+// Upper bounds for configuration values. They are far above any sensible setting, and exist so that a typo produces
+// an error message instead of hanging the machine.
 const (
 	maxClusterSize  = bootstrap.MaxSize
-	maxVoters       = 7 // more voters make every commit slower and add hardly any safety
-	maxSpares       = 10
+	maxVoters       = 7 // more voters slow down every commit and add little safety
+	maxNonVoters    = 10
 	maxDrainTimeout = time.Hour
-	maxSocketPath   = 103 // bytes; short enough for every system
-	maxSocketDir    = 89  // bytes; a socket is made in a directory beside its path, and has a longer one there
+	maxSocketPath   = 103 // in bytes; short enough for every system
+	maxSocketDir    = 89  // in bytes; a socket is first created at a longer path in a sibling directory
 )
 
-// The bounds of `sidelock dev`.
+// Limits and timing of `sidelock dev`.
 const (
 	maxDevNodes = 9
-	devPortStep = 10 // between the ports of one node and the next
-	// devReadyWithin bounds the forming of the group: three nodes on one machine take a few
-	// seconds.
-	devReadyWithin = 60 * time.Second
-	// devStopWithin is how long the nodes may take to stop before they are killed.
-	devStopWithin = 15 * time.Second
-	// devDrain replaces serve's drain timeout, so that Ctrl-C need not wait for leases.
-	devDrain     = time.Second
-	devPollEvery = 100 * time.Millisecond
+	devPortStep = 10 // offset between the ports of consecutive nodes
+	// devReadyTimeout bounds the cluster bootstrap, which takes a few seconds for three nodes on one machine.
+	devReadyTimeout = 60 * time.Second
+	// devStopTimeout is how long the nodes may take to shut down before they are killed.
+	devStopTimeout = 15 * time.Second
+	// devDrainTimeout overrides serve's drain timeout so that Ctrl-C does not wait for leases.
+	devDrainTimeout = time.Second
+	devPollInterval = 100 * time.Millisecond
 )
 
-// The bounds of commands that ask a sidecar.
+// Limits and timing of the commands that query a sidecar.
 const (
-	askAgainFor       = time.Second                        // retries of a read; the sidecar itself retries too
-	answerWithin      = askAgainFor + 500*time.Millisecond // for what a sidecar answers from memory
-	settleWithin      = time.Second                        // for a change of Raft leader, or of members
-	settlePollEvery   = 100 * time.Millisecond
-	releaseWithin     = 10 * time.Second
-	releaseLostWithin = time.Second
-	resultWithin      = time.Hour   // for telling the group how a round ended, as long as the client tries
-	columnGap         = 2           // between the columns of a table
-	minStalled        = time.Second // without a Raft leader, to be shown: the clocks of two leaders may differ
-	timeLineWidth     = 60          // characters of the time line of `sidelock show`
-	fewRows           = 10          // holders or waiters that are read without a sum
-	mostSummed        = 5           // owners, and names, in a sum
-	releasesAtOnce    = 32          // forced releases of one command
+	readRetryTimeout      = time.Second                             // the sidecar also retries internally
+	localReadTimeout      = readRetryTimeout + 500*time.Millisecond // for requests that a sidecar serves from memory
+	stabilizeTimeout      = time.Second                             // for a leader or membership change to complete
+	stabilizePollInterval = 100 * time.Millisecond
+	releaseTimeout        = 10 * time.Second
+	lostReleaseTimeout    = time.Second
+	roundResultTimeout    = time.Hour   // for reporting a round's result; as long as the client retries
+	columnGap             = 2           // spaces between table columns
+	minReportedStall      = time.Second // shortest leaderless period shown; leaders' clocks may differ
+	timelineWidth         = 60          // in characters, for `sidelock show`
+	maxDetailRows         = 10          // holders or waiters listed without a summary
+	maxSummaryKeys        = 5           // owners or names listed in a summary
+	maxConcurrentReleases = 32          // forced releases in flight per command
 )
 
-// sameSignalWithin is how long after a signal the same signal is ignored: see secondSignal.
-const sameSignalWithin = 100 * time.Millisecond
+// duplicateSignalWindow is how long a repeat of the same signal is ignored; see awaitSecondSignal.
+const duplicateSignalWindow = 100 * time.Millisecond
 
-// The bounds of `sidelock run` and `sidelock elect`.
+// Limits and timing of `sidelock run` and `sidelock elect`.
 const (
-	sidecarWithin   = 30 * time.Second       // until a sidecar must have started, or a Raft leader exists
-	onceTTL         = 5 * time.Minute        // of a round, at most
-	maxKillAfter    = 10 * time.Second       // maximum of the default of --kill-after
-	lookAfterEvery  = 250 * time.Millisecond // between checks of the permission to signal
-	endPollEvery    = 20 * time.Millisecond  // between checks whether an ending command is gone
-	stopWithin      = time.Second            // until a stop signal takes effect
-	unkillableEvery = 10 * time.Second       // between reports of a process that ignores SIGKILL
-	holdersWithin   = time.Second
-	failureEvery    = time.Minute // between reports of one kind of failure
+	sidecarWaitTimeout       = 30 * time.Second       // for a sidecar to start or a Raft leader to be elected
+	maxDefaultRoundTTL       = 5 * time.Minute        // upper bound on a round's default TTL
+	maxKillAfter             = 10 * time.Second       // upper bound on the default --kill-after
+	superviseInterval        = 250 * time.Millisecond // between checks of signal permission and of renewal
+	exitPollInterval         = 20 * time.Millisecond  // between checks for a terminating command's exit
+	suspendTimeout           = time.Second            // for a stop signal to take effect
+	unkillableReportInterval = 10 * time.Second       // between reports of a process that survives SIGKILL
+	holderLookupTimeout      = time.Second
+	failureReportInterval    = time.Minute // between reports of the same kind of failure
 )
 
-// The bounds of `sidelock kubernetes-elector`.
+// Timeouts of `sidelock kubernetes-elector`.
 const (
-	maxElectorAnswer   = 500 * time.Millisecond // maximum time to answer an application
-	electorWriteWithin = 5 * time.Second        // for an application to receive it
+	maxElectorResponseTimeout = 500 * time.Millisecond // for computing a response
+	electorWriteTimeout       = 5 * time.Second        // for the application to read it
 )

@@ -15,90 +15,90 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
-// listCommand is `sidelock locks` or `sidelock elections`.
+// listCommand implements `sidelock locks` and `sidelock elections`.
 type listCommand struct {
 	kind   client.Kind
 	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Only names with this prefix."`
 	All    bool   `flag:"all" help:"Also free names that have a history."`
-	reading
+	readFlags
 }
 
-// Run prints a table, or the JSON of the API.
-func (l *listCommand) Run(ctx context.Context, c *call) error {
-	cl, group, err := l.reader(ctx, c)
+// Run prints a table, or the API's JSON.
+func (l *listCommand) Run(ctx context.Context, c *invocation) error {
+	cl, cluster, err := l.readClient(ctx, c)
 	if err != nil {
 		return err
 	}
-	all, err := entries(ctx, cl, l.kind, admin.ListOptions{Prefix: l.Prefix, All: l.All})
+	views, err := listResources(ctx, cl, l.kind, admin.ListOptions{Prefix: l.Prefix, All: l.All})
 	if err != nil {
 		return err
 	}
 	if l.json() {
-		answers := []any{}
-		for _, e := range all {
-			answers = append(answers, e.answer)
+		responses := []any{}
+		for _, e := range views {
+			responses = append(responses, e.response)
 		}
-		c.out.json(map[string]any{string(l.kind) + "s": answers, "next": nil})
+		c.out.json(map[string]any{string(l.kind) + "s": responses, "next": nil})
 		return nil
 	}
 	switch {
-	case len(all) > 0:
-		printEntries(c.out, all)
-		printSums(c.out, all)
+	case len(views) > 0:
+		printResources(c.out, views)
+		printSummaries(c.out, views)
 	case l.Prefix != "":
 		c.out.line("no %ss in use that begin with %q", l.kind, l.Prefix)
 	default:
 		c.out.line("no %ss in use", l.kind)
 	}
-	c.reportOutage(group)
+	c.reportOutage(cluster)
 	return nil
 }
 
-// printEntries prints a table of locks or of elections, if there are any.
-func printEntries(p *printer, all []*entry) {
-	if len(all) == 0 {
+// printResources prints a table of locks or elections. It prints nothing for an empty list.
+func printResources(p *printer, views []*resourceView) {
+	if len(views) == 0 {
 		return
 	}
-	kind := strings.ToUpper(string(all[0].kind))
+	kind := strings.ToUpper(string(views[0].kind))
 	rows := [][]string{{kind, "STATE", "HOLDER", "TOKEN", "FOR", "TIME LEFT", "WAITING"}}
-	for _, e := range all {
-		waiting := strconv.Itoa(e.waiting)
+	for _, e := range views {
+		waiting := strconv.Itoa(e.waiterCount)
 		if len(e.Holders) == 0 {
 			rows = append(rows, []string{e.Name, e.State, "", "", "", "", waiting})
 			continue
 		}
 		h := e.Holders[0]
 		owner := h.Owner
-		if e.held > 1 {
-			owner += fmt.Sprintf(" and %d more", e.held-1)
+		if e.holderCount > 1 {
+			owner += fmt.Sprintf(" and %d more", e.holderCount-1)
 		}
 		if e.value != "" {
 			owner += " (" + e.value + ")"
 		}
-		rows = append(rows, []string{e.Name, cmp.Or(h.Ended, e.State), owner, token(h.Token),
-			formatDuration(h.HeldFor.Duration()), timeLeft(h), waiting})
+		rows = append(rows, []string{e.Name, cmp.Or(h.Ended, e.State), owner, formatToken(h.Token),
+			formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), waiting})
 	}
 	p.table(rows)
 }
 
-// token formats a fencing token; 0 means none.
-func token(t uint64) string {
+// formatToken formats a fencing token. Zero means no token.
+func formatToken(t uint64) string {
 	if t == 0 {
 		return "-"
 	}
 	return strconv.FormatUint(t, 10)
 }
 
-// timeLeft returns the time until the deadline, or until a kept place becomes free.
-func timeLeft(h api.Holder) string {
+// formatTimeLeft formats the time until the holder's deadline or until its lock-delay expires.
+func formatTimeLeft(h api.Holder) string {
 	if h.Ended != "" {
 		return fmt.Sprintf("%s (%s)", formatDuration(h.ExpiresIn.Duration()), h.Ended)
 	}
 	return formatDuration(h.ExpiresIn.Duration())
 }
 
-// heldBy describes a holder of a lock, or the leader of an election.
-func heldBy(kind client.Kind, h api.Holder) string {
+// describeHolder describes a lock holder or an election leader.
+func describeHolder(kind client.Kind, h api.Holder) string {
 	owner, heldFor := h.Owner+formatMetadata(h.Metadata), formatDuration(h.HeldFor.Duration())
 	switch {
 	case h.Ended != "":
@@ -110,35 +110,35 @@ func heldBy(kind client.Kind, h api.Holder) string {
 	return fmt.Sprintf("held by %s for %s (token %d)", owner, heldFor, h.Token)
 }
 
-// tally counts the items of a long list.
+// tally counts the items of a long list by key.
 type tally map[string]int
 
-// print prints how many there are, and the greatest counts: "97 holders: 90 of web-1, 5 of report, 2 of
-// others". A short list needs no sum.
+// print prints the total and the largest counts, such as "97 holders: 90 of web-1, 5 of report, 2 of others". It
+// prints nothing for a short list.
 func (t tally) print(p *printer, what, of string) {
-	all, named, shown := 0, 0, []string{}
+	total, named, shown := 0, 0, []string{}
 	for _, n := range t {
-		all += n
+		total += n
 	}
-	if all <= fewRows {
+	if total <= maxDetailRows {
 		return
 	}
 	keys := slices.SortedFunc(maps.Keys(t), func(a, b string) int { return cmp.Or(t[b]-t[a], strings.Compare(a, b)) })
-	for _, key := range keys[:min(len(keys), mostSummed)] {
+	for _, key := range keys[:min(len(keys), maxSummaryKeys)] {
 		named += t[key]
-		shown = append(shown, fmt.Sprintf("%d %s %s", t[key], of, safe(key)))
+		shown = append(shown, fmt.Sprintf("%d %s %s", t[key], of, sanitize(key)))
 	}
-	if all > named {
-		shown = append(shown, fmt.Sprintf("%d %s others", all-named, of))
+	if total > named {
+		shown = append(shown, fmt.Sprintf("%d %s others", total-named, of))
 	}
-	p.line("%d %s: %s", all, what, strings.Join(shown, ", "))
+	p.line("%d %s: %s", total, what, strings.Join(shown, ", "))
 }
 
-// printSums prints who has most of a long list, and for what most clients wait.
-func printSums(p *printer, all []*entry) {
+// printSummaries summarizes a long list by the hosts that hold the most and the resources with the most waiters.
+func printSummaries(p *printer, views []*resourceView) {
 	held, waiting := tally{}, tally{}
-	for _, e := range all {
-		waiting[e.Name] += e.waiting
+	for _, e := range views {
+		waiting[e.Name] += e.waiterCount
 		for _, h := range e.Holders {
 			held[hostOf(h.Owner)]++
 		}
@@ -147,9 +147,9 @@ func printSums(p *printer, all []*entry) {
 	waiting.print(p, "waiting", "for")
 }
 
-// processOwner matches the owner that `sidelock run` and the Go client make: host and process ID. In a
-// container the process can be number 1, which `kill` does not end.
-var processOwner = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]*):([1-9][0-9]{0,6})$`)
+// processOwnerPattern matches the default owner of `sidelock run` and the Go client, host:PID. In a container the PID
+// may be 1, on which `kill` has no effect.
+var processOwnerPattern = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]*):([1-9][0-9]{0,6})$`)
 
-// hostOf returns the host of an owner that is a process, and any other owner unchanged.
-func hostOf(owner string) string { return processOwner.ReplaceAllString(owner, "$1") }
+// hostOf returns the host part of a host:PID owner. Any other owner is returned unchanged.
+func hostOf(owner string) string { return processOwnerPattern.ReplaceAllString(owner, "$1") }

@@ -10,26 +10,26 @@ import (
 	"time"
 )
 
-// The formats of the log.
+// Log formats.
 const (
 	LogText = "text"
 	LogJSON = "json"
 )
 
-// newLogger returns the log of a sidecar: records of at least that level, one a line. It limits
-// repeated warnings and errors.
+// newLogger returns a logger that writes records at or above level, one per line. Repeated warnings and errors are
+// rate limited.
 func newLogger(w io.Writer, level, format string) *slog.Logger {
-	var least slog.Level
-	_ = least.UnmarshalText([]byte(level)) // the values of --log-level are slog's own
-	options := &slog.HandlerOptions{Level: least, ReplaceAttr: tidy}
+	var minLevel slog.Level
+	_ = minLevel.UnmarshalText([]byte(level)) // --log-level accepts only slog's level names
+	options := &slog.HandlerOptions{Level: minLevel, ReplaceAttr: replaceAttr}
 	if format == LogJSON {
 		return slog.New(limitRepeats(slog.NewJSONHandler(w, options)))
 	}
 	return slog.New(limitRepeats(slog.NewTextHandler(w, options)))
 }
 
-// tidy leaves out empty texts, and puts an error of several lines into one, with semicolons.
-func tidy(_ []string, a slog.Attr) slog.Attr {
+// replaceAttr drops empty strings and joins the lines of a multiline error with semicolons.
+func replaceAttr(_ []string, a slog.Attr) slog.Attr {
 	switch v := a.Value.Any().(type) {
 	case string:
 		if v == "" {
@@ -41,68 +41,68 @@ func tidy(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// The limits on repeated warnings and errors. A loop that retries may fail many times a second.
+// Rate limits for repeated warnings and errors. A retry loop may fail many times per second.
 const (
-	maxRepeats   = 10 // lines of one kind in a repeatWindow
-	repeatWindow = time.Minute
-	maxMessages  = 1000 // kinds that are remembered
+	maxRepeats    = 10 // lines per key in each repeatWindow
+	repeatWindow  = time.Minute
+	maxRepeatKeys = 1000 // distinct keys tracked
 )
 
-// limitedHandler passes on at most maxRepeats equal warnings or errors in each repeatWindow. The
-// next line says how many were dropped.
-type limitedHandler struct {
+// rateLimitedHandler logs at most maxRepeats identical warnings or errors per repeatWindow. The next such line that
+// is logged reports how many were suppressed.
+type rateLimitedHandler struct {
 	slog.Handler
-	lines  *repeats
-	caller string // in the attributes of With, see callerIn
+	counter *repeatCounter
+	caller  string // from the attributes given to With; see callerKey
 }
 
-// repeats counts lines by their kind. It is safe for concurrent use.
-type repeats struct {
-	mu    sync.Mutex
-	since map[string]*window
+// repeatCounter counts log lines by key. It is safe for concurrent use.
+type repeatCounter struct {
+	mu      sync.Mutex
+	windows map[string]*logWindow
 }
 
-type window struct {
-	begin         time.Time
-	lines, hidden int
+type logWindow struct {
+	start             time.Time
+	lines, suppressed int
 }
 
 func limitRepeats(h slog.Handler) slog.Handler {
-	return limitedHandler{Handler: h, lines: &repeats{since: map[string]*window{}}}
+	return rateLimitedHandler{Handler: h, counter: &repeatCounter{windows: map[string]*logWindow{}}}
 }
 
-func (h limitedHandler) Handle(ctx context.Context, r slog.Record) error {
+func (h rateLimitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn {
 		return h.Handler.Handle(ctx, r)
 	}
-	pass, hidden := h.lines.count(kind(r)+h.caller, r.Time)
+	pass, suppressed := h.counter.count(dedupKey(r)+h.caller, r.Time)
 	if !pass {
 		return nil
 	}
-	if hidden > 0 {
+	if suppressed > 0 {
 		r = r.Clone()
-		r.AddAttrs(slog.Int("not_logged", hidden))
+		r.AddAttrs(slog.Int("not_logged", suppressed))
 	}
 	return h.Handler.Handle(ctx, r)
 }
 
-// kind returns the text by which lines count as equal: the message, the code and the error, without
-// digits, and the caller. Ports and counts may thus differ.
-func kind(r slog.Record) string {
+// dedupKey returns the key under which log lines count as identical. It consists of the message, code and error, plus
+// the caller. Digits are removed from the first three so that ports and counts may differ.
+func dedupKey(r slog.Record) string {
 	text, caller := r.Message, ""
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "code" || a.Key == "err" {
 			text += " " + a.Value.String()
 		}
-		caller += callerIn(a)
+		caller += callerKey(a)
 		return true
 	})
 	return digits.ReplaceAllString(text, "") + caller
 }
 
-// callerIn returns the API key, the address and the user ID in attributes. So a caller who is refused often
-// hides no other one.
-func callerIn(attrs ...slog.Attr) (text string) {
+// callerKey returns the API key, address and user ID found in attrs. Including them in the key prevents one
+// frequently rejected caller from hiding the others.
+func callerKey(attrs ...slog.Attr) (text string) {
 	for _, a := range attrs {
 		if a.Key == "key" || a.Key == "from" || a.Key == "uid" {
 			text += " " + a.Value.String()
@@ -113,31 +113,31 @@ func callerIn(attrs ...slog.Attr) (text string) {
 
 var digits = regexp.MustCompile("[0-9]+")
 
-// count reports whether to log a line now, and how many equal lines were dropped before it.
-func (l *repeats) count(key string, now time.Time) (pass bool, hidden int) {
+// count reports whether a line should be logged now, and how many identical lines were suppressed before it.
+func (l *repeatCounter) count(key string, now time.Time) (pass bool, suppressed int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	w := l.since[key]
-	if w == nil || now.Sub(w.begin) >= repeatWindow {
+	w := l.windows[key]
+	if w == nil || now.Sub(w.start) >= repeatWindow {
 		if w != nil {
-			hidden = w.hidden
-		} else if len(l.since) >= maxMessages {
-			clear(l.since)
+			suppressed = w.suppressed
+		} else if len(l.windows) >= maxRepeatKeys {
+			clear(l.windows)
 		}
-		l.since[key] = &window{begin: now, lines: 1}
-		return true, hidden
+		l.windows[key] = &logWindow{start: now, lines: 1}
+		return true, suppressed
 	}
 	if w.lines++; w.lines > maxRepeats {
-		w.hidden++
+		w.suppressed++
 		return false, 0
 	}
 	return true, 0
 }
 
-func (h limitedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return limitedHandler{h.Handler.WithAttrs(attrs), h.lines, h.caller + callerIn(attrs...)}
+func (h rateLimitedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return rateLimitedHandler{h.Handler.WithAttrs(attrs), h.counter, h.caller + callerKey(attrs...)}
 }
 
-func (h limitedHandler) WithGroup(name string) slog.Handler {
-	return limitedHandler{h.Handler.WithGroup(name), h.lines, h.caller}
+func (h rateLimitedHandler) WithGroup(name string) slog.Handler {
+	return rateLimitedHandler{h.Handler.WithGroup(name), h.counter, h.caller}
 }

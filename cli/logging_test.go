@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestLog_RetryLoop_IsLimited: whatever loops, serve's logger bounds what it writes.
-func TestLog_RetryLoop_IsLimited(t *testing.T) {
+// The logger of serve bounds its output no matter which code is looping.
+func TestLog_RetryLoop_IsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := newLogger(&out, "info", LogText)
@@ -31,7 +31,7 @@ func TestLog_RetryLoop_IsLimited(t *testing.T) {
 	})
 }
 
-func TestLog_CallerRefusedOften_HidesNoOther(t *testing.T) {
+func TestLog_NoisyCaller_DoesNotHideOthers(t *testing.T) {
 	var out bytes.Buffer
 	log := newLogger(&out, "info", LogJSON)
 	for range maxRepeats + 1 {
@@ -44,13 +44,13 @@ func TestLog_CallerRefusedOften_HidesNoOther(t *testing.T) {
 	}
 }
 
-func TestLog_ManyMessages_AreForgotten(t *testing.T) {
-	l := repeats{since: map[string]*window{}}
-	for i := range 3 * maxMessages {
+func TestLog_ManyDistinctMessages_BoundsMemory(t *testing.T) {
+	l := repeatCounter{windows: map[string]*logWindow{}}
+	for i := range 3 * maxRepeatKeys {
 		l.count(strings.Repeat("m", i), time.Time{})
 	}
-	if len(l.since) > maxMessages {
-		t.Errorf("%d messages are remembered", len(l.since))
+	if len(l.windows) > maxRepeatKeys {
+		t.Errorf("%d messages are remembered", len(l.windows))
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// fakeServeVar makes the test binary the sidecar that dev starts.
+// fakeServeVar makes the test binary act as a node started by dev.
 const fakeServeVar = "CLI_TEST_FAKE_SERVE"
 
 func TestMain(m *testing.M) {
@@ -41,10 +41,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// asProgramVar makes the test binary the program itself.
+// asProgramVar makes the test binary act as the sidelock program.
 const asProgramVar = "CLI_TEST_AS_PROGRAM"
 
-// fakeServe answers as much of the API as dev asks for. n2 leads.
+// fakeServe returns an App.Serve that implements just enough of the API for dev. Node n2 is the leader.
 func fakeServe(mode string) func(context.Context, config.Serve, *slog.Logger) error {
 	return func(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 		if mode == "broken" && cfg.Node == "n2" {
@@ -60,7 +60,7 @@ func fakeServe(mode string) func(context.Context, config.Serve, *slog.Logger) er
 			}
 			w.Header().Set("Content-Type", "application/json")
 			_ = json.NewEncoder(w).Encode(api.Cluster{
-				RaftLeader: &api.MemberRef{Name: leader}, Members: []api.Member{voter("n1"), voter("n2"), voter("n3")},
+				RaftLeader: &api.MemberRef{Name: leader}, Members: []api.Member{newVoter("n1"), newVoter("n2"), newVoter("n3")},
 			})
 		})
 		l, err := net.Listen("tcp", cfg.APIAddr[0])
@@ -78,36 +78,36 @@ func fakeServe(mode string) func(context.Context, config.Serve, *slog.Logger) er
 	}
 }
 
-// outcome is what one invocation came to.
-type outcome struct {
+// invocationResult is the result of one invocation.
+type invocationResult struct {
 	code           int
 	stdout, stderr string
 	cfg            config.Serve
 	served         bool
 }
 
-// askAgainWithin bounds the retries of commands in tests: no test needs a second one of a sidecar that
-// does not answer.
-const askAgainWithin = 100 * time.Millisecond
+// testRetryTimeout shortens the retries of commands, because no test needs to retry an unresponsive sidecar for a
+// full second.
+const testRetryTimeout = 100 * time.Millisecond
 
-// invoke runs the command line on a made-up machine.
-func invoke(t *testing.T, env []string, args ...string) outcome {
+// invoke runs the command line in this process, on a fake host.
+func invoke(t *testing.T, env []string, args ...string) invocationResult {
 	t.Helper()
-	var out outcome
+	var out invocationResult
 	var stdout, stderr bytes.Buffer
-	c := &call{
+	c := &invocation{
 		app: App{Serve: func(_ context.Context, cfg config.Serve, _ *slog.Logger) error {
 			out.cfg, out.served = cfg, true
 			return nil
 		}},
 		env: newEnvironment(append([]string{"HOME=/h"}, env...)),
-		host: host{
-			hostname: func() (string, error) { return "box", nil },
-			assigned: func(netip.Addr) bool { return true },
-			outgoing: func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
-			terminal: func(io.Writer) bool { return false },
-			zone:     time.UTC,
-			options:  []client.Option{client.WithRetryFor(askAgainWithin)},
+		host: hostEnv{
+			hostname:      func() (string, error) { return "box", nil },
+			hasAddr:       func(netip.Addr) bool { return true },
+			outgoingAddr:  func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
+			isTerminal:    func(io.Writer) bool { return false },
+			zone:          time.UTC,
+			clientOptions: []client.Option{client.WithRetryFor(testRetryTimeout)},
 		},
 		stdout: &stdout, stderr: &stderr, signals: make(chan os.Signal),
 		exit: func(code int) { t.Errorf("the process was ended with %d", code) },
@@ -117,7 +117,7 @@ func invoke(t *testing.T, env []string, args ...string) outcome {
 	return out
 }
 
-// mustServe is invoke for what must be accepted.
+// mustServe invokes serve with arguments that must be accepted, and returns the resulting configuration.
 func mustServe(t *testing.T, env []string, args ...string) config.Serve {
 	t.Helper()
 	out := invoke(t, env, append([]string{"serve"}, args...)...)
@@ -137,7 +137,7 @@ func mustContain(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func writeFile(t *testing.T, content string) string {
+func writeConfigFile(t *testing.T, content string) string {
 	t.Helper()
 	path := t.TempDir() + "/sidelock.yaml"
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -146,9 +146,9 @@ func writeFile(t *testing.T, content string) string {
 	return path
 }
 
-// soon bounds what a test waits for when something is broken.
-const soon = 20 * time.Second
+// testTimeout bounds how long a test waits when something is broken.
+const testTimeout = 20 * time.Second
 
-func voter(name string) api.Member {
+func newVoter(name string) api.Member {
 	return api.Member{MemberRef: api.MemberRef{Name: name}, Role: "voter"}
 }

@@ -8,48 +8,48 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// membersCommand is `sidelock members`.
+// membersCommand implements `sidelock members`.
 type membersCommand struct {
-	connection
+	clientFlags
 	outputFlag
 }
 
-// Run prints the sidecars of the group as the sidecar at --server last knew them.
-func (m *membersCommand) Run(ctx context.Context, c *call) error {
+// Run prints the cluster's nodes as last seen by the sidecar at --server.
+func (m *membersCommand) Run(ctx context.Context, c *invocation) error {
 	cl, err := m.admin(c)
 	if err != nil {
 		return err
 	}
-	group, err := c.cluster(ctx, cl)
+	cluster, err := c.getCluster(ctx, cl)
 	if err != nil {
 		return err
 	}
 	if m.json() {
-		c.out.json(group)
+		c.out.json(cluster)
 		return nil
 	}
-	if len(group.Members) == 0 {
+	if len(cluster.Members) == 0 {
 		c.out.line("no members are known here: the group has not formed yet, or this sidecar is not of it")
 		return nil
 	}
 	rows := [][]string{{"NAME", "ID", "ROLE", "ZONE", "HEALTHY", "LAST CONTACT", "VERSION", "ADDRESS"}}
-	for _, one := range inOrder(group.Members) {
-		role, healthy, contact := memberCells(group, one)
-		rows = append(rows, []string{displayName(one.MemberRef), one.ID, role, orZero(one.Zone), healthy, contact,
-			orZero(one.Version), orZero(one.Address)})
+	for _, member := range sortedMembers(cluster.Members) {
+		role, healthy, contact := memberCells(cluster, member)
+		rows = append(rows, []string{displayName(member.MemberRef), member.ID, role, orZero(member.Zone), healthy, contact,
+			orZero(member.Version), orZero(member.Address)})
 	}
 	c.out.table(rows)
 	return nil
 }
 
-// inOrder sorts members: voters, spares, agents, and those by name.
-func inOrder(members []api.Member) []api.Member {
+// sortedMembers returns members sorted by role (voters, non-voters, proxies) and then by name.
+func sortedMembers(members []api.Member) []api.Member {
 	return slices.SortedStableFunc(slices.Values(members), func(a, b api.Member) int {
 		return cmp.Or(cmp.Compare(b.Role, a.Role), cmp.Compare(displayName(a.MemberRef), displayName(b.MemberRef)))
 	})
 }
 
-// memberCells returns the role and the health of a member, and the time since it was last heard of.
+// memberCells returns the table cells for a member's role, health and time since last contact.
 func memberCells(g *api.Cluster, m api.Member) (role, healthy, contact string) {
 	role, healthy = m.Role, "yes"
 	if g.RaftLeader != nil && m.ID == g.RaftLeader.ID {
@@ -59,7 +59,7 @@ func memberCells(g *api.Cluster, m api.Member) (role, healthy, contact string) {
 		healthy = "no"
 	}
 	if m.LastContact != nil {
-		contact = ago(m.LastContact.Duration())
+		contact = formatAgo(m.LastContact.Duration())
 	}
 	return role, healthy, contact
 }

@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	voterOne   = `{"name":"n1","id":"n_aaaa","address":"10.0.0.1:5626","role":"voter","zone":"a","healthy":true,"last_contact_ms":0,"version":"1.0.0"}`
-	voterTwo   = `{"name":"n2","id":"n_bbbb","address":"10.0.0.2:5626","role":"voter","zone":"b","healthy":true,"last_contact_ms":4,"version":"1.0.0"}`
-	voterGone  = `{"name":"n3","id":"n_cccc","address":"10.0.0.3:5626","role":"voter","zone":null,"healthy":false,"last_contact_ms":240000,"version":"1.0.0"}`
-	spareThere = `{"name":"n4","id":"n_dddd","address":"10.0.0.4:5626","role":"spare","zone":"c","healthy":true,"last_contact_ms":4,"version":"1.1.0"}`
-	agentThere = `{"name":"a1","id":"n_eeee","address":"10.0.0.5:5626","role":"agent","zone":null,"healthy":true,"last_contact_ms":9,"version":"1.1.0"}`
-	namesake   = `{"name":"n3","id":"n_ffff","address":"10.0.0.6:5626","role":"spare","zone":null,"healthy":true,"last_contact_ms":2,"version":null}`
-	oneLeads   = `{"name":"n1","id":"n_aaaa","address":"10.0.0.1:5626"}`
+	voterOne            = `{"name":"n1","id":"n_aaaa","address":"10.0.0.1:5626","role":"voter","zone":"a","healthy":true,"last_contact_ms":0,"version":"1.0.0"}`
+	voterTwo            = `{"name":"n2","id":"n_bbbb","address":"10.0.0.2:5626","role":"voter","zone":"b","healthy":true,"last_contact_ms":4,"version":"1.0.0"}`
+	voterDown           = `{"name":"n3","id":"n_cccc","address":"10.0.0.3:5626","role":"voter","zone":null,"healthy":false,"last_contact_ms":240000,"version":"1.0.0"}`
+	nonVoterMember      = `{"name":"n4","id":"n_dddd","address":"10.0.0.4:5626","role":"spare","zone":"c","healthy":true,"last_contact_ms":4,"version":"1.1.0"}`
+	proxyMember         = `{"name":"a1","id":"n_eeee","address":"10.0.0.5:5626","role":"agent","zone":null,"healthy":true,"last_contact_ms":9,"version":"1.1.0"}`
+	duplicateNameMember = `{"name":"n3","id":"n_ffff","address":"10.0.0.6:5626","role":"spare","zone":null,"healthy":true,"last_contact_ms":2,"version":null}`
+	leaderOne           = `{"name":"n1","id":"n_aaaa","address":"10.0.0.1:5626"}`
 )
 
-func TestMembersAreListedByRole(t *testing.T) {
+func TestMembers_SortedByRole(t *testing.T) {
 	s := newFakeSidecar(t)
-	answer := cluster(oneLeads, "0", agentThere, spareThere, voterGone, voterTwo, voterOne)
-	s.on("GET /v1/cluster", 200, answer)
+	response := clusterJSON(leaderOne, "0", proxyMember, nonVoterMember, voterDown, voterTwo, voterOne)
+	s.on("GET /v1/cluster", 200, response)
 	wantText(t, invokeOn(t, s, ExitOK, "members").stdout, `
 		NAME  ID      ROLE                ZONE  HEALTHY  LAST CONTACT  VERSION  ADDRESS
 		n1    n_aaaa  voter, Raft leader  a     yes      now           1.0.0    10.0.0.1:5626
@@ -34,7 +34,7 @@ func TestMembersAreListedByRole(t *testing.T) {
 		n4    n_dddd  spare               c     yes      4ms ago       1.1.0    10.0.0.4:5626
 		a1    n_eeee  agent               -     yes      9ms ago       1.1.0    10.0.0.5:5626
 	`)
-	if got := invokeOn(t, s, ExitOK, "members", "--output", "json").stdout; !sameJSON(t, got, answer) {
+	if got := invokeOn(t, s, ExitOK, "members", "--output", "json").stdout; !sameJSON(t, got, response) {
 		t.Errorf("%s", got)
 	}
 	s.on("GET /v1/cluster", 200,
@@ -42,21 +42,21 @@ func TestMembersAreListedByRole(t *testing.T) {
 	mustContain(t, invokeOn(t, s, ExitOK, "members").stdout, "no members are known here")
 }
 
-// fakeGroup is a sidecar's answers about a group, on an admin socket in a data directory.
-type fakeGroup struct {
+// fakeCluster serves the cluster endpoints on an admin socket in a data directory.
+type fakeCluster struct {
 	dir string
 
-	mu      sync.Mutex
-	members []string
-	removed []string // by ID
-	refusal string   // of removals: a problem document
-	status  int
-	breaks  bool // the connection, at a removal
+	mu        sync.Mutex
+	members   []string
+	removed   []string // IDs of the removed members
+	rejection string   // problem document with which to reject removals
+	status    int
+	dropConn  bool // abort the connection on a removal
 }
 
-func withGroup(t *testing.T, members ...string) *fakeGroup {
+func newFakeCluster(t *testing.T, members ...string) *fakeCluster {
 	t.Helper()
-	g := &fakeGroup{dir: t.TempDir(), members: members}
+	g := &fakeCluster{dir: t.TempDir(), members: members}
 	l, err := net.Listen("unix", g.dir+"/admin.sock")
 	if err != nil {
 		t.Fatal(err)
@@ -67,18 +67,18 @@ func withGroup(t *testing.T, members ...string) *fakeGroup {
 	return g
 }
 
-// ServeHTTP takes members out, and makes agents of those that run.
-func (g *fakeGroup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP serves the cluster view and member removals. A removed member that is still running becomes a proxy.
+func (g *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	id, remove := strings.CutPrefix(r.URL.Path, "/v1/cluster/members/")
 	switch {
 	case r.Method == http.MethodGet:
-		respond(w, 200, cluster(oneLeads, "0", g.members...))
-	case remove && r.Method == http.MethodDelete && g.breaks:
+		respond(w, 200, clusterJSON(leaderOne, "0", g.members...))
+	case remove && r.Method == http.MethodDelete && g.dropConn:
 		panic(http.ErrAbortHandler)
-	case remove && r.Method == http.MethodDelete && g.refusal != "":
-		respond(w, g.status, g.refusal)
+	case remove && r.Method == http.MethodDelete && g.rejection != "":
+		respond(w, g.status, g.rejection)
 	case remove && r.Method == http.MethodDelete:
 		g.removed = append(g.removed, id)
 		i := slices.IndexFunc(g.members, func(m string) bool { return strings.Contains(m, id) })
@@ -95,21 +95,21 @@ func (g *fakeGroup) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (g *fakeGroup) remove(t *testing.T, args ...string) outcome {
+func (g *fakeCluster) remove(t *testing.T, args ...string) invocationResult {
 	t.Helper()
 	return invoke(t, nil, append([]string{"remove", "--data-dir", g.dir}, args...)...)
 }
 
-func TestRemove_Name_MustBeThatOfOneMember(t *testing.T) {
+func TestRemove_NameMustMatchExactlyOneMember(t *testing.T) {
 	for _, word := range []string{"n3", "n_cccc"} {
-		g := withGroup(t, voterOne, voterTwo, voterGone)
+		g := newFakeCluster(t, voterOne, voterTwo, voterDown)
 		out := g.remove(t, word)
 		if out.code != ExitOK || !slices.Equal(g.removed, []string{"n_cccc"}) {
 			t.Fatalf("exit code %d, removed %v: %s", out.code, g.removed, out.stderr)
 		}
 		mustContain(t, out.stdout, "n3 (n_cccc) is out of the group.", "While its sidecar runs, it is an agent")
 	}
-	g := withGroup(t, voterOne, voterTwo, voterGone, namesake)
+	g := newFakeCluster(t, voterOne, voterTwo, voterDown, duplicateNameMember)
 	for word, says := range map[string]string{"n3": "2 members called n3", "n9": "0 members called n9", "a/b": `"a/b" is not a name`} {
 		out := g.remove(t, word)
 		if out.code == ExitOK || len(g.removed) > 0 {
@@ -119,11 +119,11 @@ func TestRemove_Name_MustBeThatOfOneMember(t *testing.T) {
 	}
 }
 
-func TestRefusedRemovalSaysWhatIsInTheWay(t *testing.T) {
+func TestRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
 	t.Parallel()
-	g := withGroup(t, voterOne, voterTwo, voterGone)
-	refuse := func(status int, code string) string {
-		g.status, g.refusal = status,
+	g := newFakeCluster(t, voterOne, voterTwo, voterDown)
+	reject := func(status int, code string) string {
+		g.status, g.rejection = status,
 			fmt.Sprintf(`{"code":%q,"title":"It cannot be","status":%d,"detail":"bring others back first"}`, code, status)
 		out := g.remove(t, "n2")
 		if want := map[bool]int{false: ExitFailed, true: ExitUnknown}[code == api.OutcomeUnknown]; out.code != want {
@@ -131,7 +131,7 @@ func TestRefusedRemovalSaysWhatIsInTheWay(t *testing.T) {
 		}
 		return out.stderr
 	}
-	mustContain(t, refuse(409, "no_majority_left"), "nothing was done", "no_majority_left", "bring others back first")
+	mustContain(t, reject(409, "no_majority_left"), "nothing was done", "no_majority_left", "bring others back first")
 	unknown := func(out string) {
 		t.Helper()
 		mustContain(t, out, "`sidelock members` shows whether it was removed")
@@ -139,16 +139,16 @@ func TestRefusedRemovalSaysWhatIsInTheWay(t *testing.T) {
 			t.Errorf("that is not known: %s", out)
 		}
 	}
-	unknown(refuse(504, "outcome_unknown"))
-	g.breaks = true
+	unknown(reject(504, "outcome_unknown"))
+	g.dropConn = true
 	unknown(g.remove(t, "n2").stderr)
 	mustContain(t, invoke(t, nil, "remove", "n2", "--data-dir", t.TempDir()).stderr,
 		"admin.sock: ", "--data-dir")
 }
 
-func TestHolder_SidecarUnreachable_IsMarked(t *testing.T) {
+func TestShow_HolderSidecarUnreachable_IsMarked(t *testing.T) {
 	s := newFakeSidecar(t)
-	s.on("GET /v1/cluster", 200, cluster("null", "0", strings.Replace(voterGone, "n3", "n1", 1), voterTwo))
+	s.on("GET /v1/cluster", 200, clusterJSON("null", "0", strings.Replace(voterDown, "n3", "n1", 1), voterTwo))
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "3.1s ago  n1 (unreachable)")
 }

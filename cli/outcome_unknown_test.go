@@ -51,8 +51,8 @@ func TestCommand_ResponseLost_DoesNotDenyTheChange(t *testing.T) {
 			}))
 			defer s.Close()
 			env := []string{"SIDELOCK_SERVER=" + s.URL, "SIDELOCK_API_KEY=" + strings.Repeat("k", 32)}
-			p := startWith(t, &exec.Cmd{Env: append(os.Environ(), env...)}, &fakeSidecar{Server: s}, strings.Fields(c.command)...)
-			code, output := p.exit(), p.out.String()+p.log.String()
+			p := startSidelockWith(t, &exec.Cmd{Env: append(os.Environ(), env...)}, &fakeSidecar{Server: s}, strings.Fields(c.command)...)
+			code, output := p.awaitExit(), p.out.String()+p.log.String()
 			if code != c.code || attempts.Load() != c.attempts || strings.Contains(output, "nothing was") {
 				t.Errorf("exit code %d after %d attempts, want %d after %d: %s", code, attempts.Load(), c.code, c.attempts, output)
 			}

@@ -21,7 +21,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// outputFlag is the flag --output, of commands that can print JSON.
+// outputFlag is the --output flag of the commands that can print JSON.
 type outputFlag struct {
 	Output string `flag:"output" placeholder:"FORMAT" enum:"text,json" default:"text" help:"Format of the output: text or json."`
 }
@@ -35,11 +35,11 @@ func isTerminal(w io.Writer) bool {
 		return false
 	}
 	info, err := file.Stat()
-	null, _ := os.Stat(os.DevNull) // is a character device too
+	null, _ := os.Stat(os.DevNull) // also a character device
 	return err == nil && info.Mode()&os.ModeCharDevice != 0 && !os.SameFile(info, null)
 }
 
-// printer writes the output of a command. It keeps its first error, with which the command fails.
+// printer writes a command's output. It records the first write error, which then fails the command.
 type printer struct {
 	w   io.Writer
 	err error
@@ -63,15 +63,14 @@ func (p *printer) json(document any) {
 
 func (p *printer) line(format string, args ...any) { p.write(fmt.Sprintf(format, args...) + "\n") }
 
-// table prints rows in columns. The first row has the names of the columns. An empty cell is shown
-// as a dash.
+// table prints rows in aligned columns. The first row is the header. An empty cell is shown as a dash.
 func (p *printer) table(rows [][]string) {
 	var text strings.Builder
 	columns := tabwriter.NewWriter(&text, 0, 0, columnGap, ' ', 0)
 	for _, row := range rows {
 		var cells []string
 		for _, cell := range row {
-			cells = append(cells, safe(cmp.Or(cell, "-")))
+			cells = append(cells, sanitize(cmp.Or(cell, "-")))
 		}
 		fmt.Fprintln(columns, strings.Join(cells, "\t"))
 	}
@@ -79,9 +78,9 @@ func (p *printer) table(rows [][]string) {
 	p.write(text.String())
 }
 
-// safe replaces unprintable characters, so that owners, reasons and metadata cannot control the
-// terminal.
-func safe(text string) string {
+// sanitize replaces unprintable characters so that owners, reasons and metadata cannot inject terminal control
+// sequences.
+func sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
@@ -91,25 +90,24 @@ func safe(text string) string {
 }
 
 const (
-	maxBacklog   = 1000            // writes that are not done yet
-	auditBacklog = 16000           // likewise, of the audit log: 3 s of many short locks
-	flushWithin  = 1 * time.Second // how long flush waits
+	maxBacklog   = 1000            // pending writes
+	auditBacklog = 16000           // pending audit log writes: 3 s of heavy locking
+	flushTimeout = 1 * time.Second // how long flush waits
 )
 
-// asyncWriter writes in the background. A blocked or closed reader thus delays neither a sidecar
-// nor the guard of a command. Writes that do not fit the backlog are dropped and counted. All
-// methods are safe for concurrent use.
+// asyncWriter writes in the background, so that a blocked or closed reader cannot stall a sidecar or a supervisor.
+// Writes that overflow the backlog are dropped and counted. All methods are safe for concurrent use.
 type asyncWriter struct {
-	to      io.Writer
-	report  func(dropped int) // called in the background when a write succeeds again
-	backlog chan func()
-	dropped atomic.Int64 // since the last report
-	lost    atomic.Int64 // in total
+	dst          io.Writer
+	report       func(dropped int) // called in the background once writes succeed again
+	backlog      chan func()
+	dropped      atomic.Int64 // since the last report
+	totalDropped atomic.Int64 // never reset
 }
 
-func newAsyncWriter(to io.Writer, room int, report func(dropped int)) *asyncWriter {
-	w := &asyncWriter{to: to, report: report, backlog: make(chan func(), room)}
-	go func() { // for as long as the process lives
+func newAsyncWriter(to io.Writer, capacity int, report func(dropped int)) *asyncWriter {
+	w := &asyncWriter{dst: to, report: report, backlog: make(chan func(), capacity)}
+	go func() { // runs for the lifetime of the process
 		for next := range w.backlog {
 			next()
 		}
@@ -130,156 +128,160 @@ func (w *asyncWriter) Write(p []byte) (int, error) {
 
 func (w *asyncWriter) drop() {
 	w.dropped.Add(1)
-	w.lost.Add(1)
+	w.totalDropped.Add(1)
 }
 
 func (w *asyncWriter) write(line []byte) {
-	if _, err := w.to.Write(line); err != nil {
+	if _, err := w.dst.Write(line); err != nil {
 		w.drop()
 	} else if dropped := w.dropped.Swap(0); dropped > 0 {
 		w.report(int(dropped))
 	}
 }
 
-// flush waits until everything is written, but no longer than flushWithin.
+// flush waits until all pending writes are done or flushTimeout has passed.
 func (w *asyncWriter) flush() {
-	written, late := make(chan struct{}), time.After(flushWithin)
+	written, timeout := make(chan struct{}), time.After(flushTimeout)
 	select {
 	case w.backlog <- func() { close(written) }:
-	case <-late:
+	case <-timeout:
 		return
 	}
 	select {
 	case <-written:
-	case <-late:
+	case <-timeout:
 	}
 }
 
-// messages prints to stderr what a long-running command does. It never blocks, and is safe for
+// progressReporter prints the progress of a long-running command to stderr. It never blocks and is safe for
 // concurrent use.
-type messages struct {
-	c      *call
-	out    *asyncWriter
-	began  time.Time
-	giveUp context.CancelCauseFunc // ends the command if there is no sidecar; nil: it waits for one
-	within time.Duration           // until a sidecar must have answered
+type progressReporter struct {
+	c              *invocation
+	out            *asyncWriter
+	start          time.Time
+	giveUp         context.CancelCauseFunc // aborts the command if no sidecar is found; nil means keep waiting
+	sidecarTimeout time.Duration           // how long to wait for a sidecar's first response
 
-	mu       sync.Mutex
-	waits    string                    // until when a round waits for the group; "": it does not say
-	reported map[failureKind]time.Time // last reports of failures; empty after a success
-	reached  bool                      // a sidecar has answered
+	mu           sync.Mutex
+	waitDeadline string                    // formatted time until which a round waits; may be empty
+	reported     map[failureKind]time.Time // when each failure was last printed; cleared on success
+	reached      bool                      // a sidecar has responded
 }
 
-// failureKind groups failed attempts. Their texts can differ each time, for example by a port.
+// failureKind classifies failed attempts. Their messages cannot be compared, because details such as the port may
+// differ each time.
 type failureKind struct {
-	code      string // of a sidecar's refusal
+	code      string // code of the sidecar's error response
 	connected bool
 }
 
-func newMessages(c *call, giveUp context.CancelCauseFunc) *messages {
-	return &messages{c: c, out: newAsyncWriter(c.stderr, maxBacklog, func(int) {}), began: time.Now(), giveUp: giveUp,
-		within: sidecarWithin, reported: map[failureKind]time.Time{}}
+func newProgressReporter(c *invocation, giveUp context.CancelCauseFunc) *progressReporter {
+	return &progressReporter{c: c, out: newAsyncWriter(c.stderr, maxBacklog, func(int) {}), start: time.Now(), giveUp: giveUp,
+		sidecarTimeout: sidecarWaitTimeout, reported: map[failureKind]time.Time{}}
 }
 
 // print prints a line.
-func (m *messages) print(format string, args ...any) {
+func (m *progressReporter) print(format string, args ...any) {
 	fmt.Fprintf(m.out, "%s: %s\n", m.c.name, fmt.Sprintf(format, args...))
 }
 
-// waitsUntil changes what [messages.failedAttempt] says of the time for which a round waits; "": nothing.
-func (m *messages) waitsUntil(clock string) {
+// setWaitDeadline sets the time that [progressReporter.reportFailure] prints as the end of a round's wait. An empty
+// string clears it.
+func (m *progressReporter) setWaitDeadline(clock string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.waits = clock
+	m.waitDeadline = clock
 }
 
-// isDue reports whether to print a failure now: the first one of each kind in a series, and then one in every
-// failureEvery. A round that waits prints only the first one, because cron sends each line by mail.
-func (m *messages) isDue(kind failureKind) bool {
+// shouldReport reports whether a failure should be printed now. The first failure of each kind in a series is
+// printed, and then one per failureReportInterval. A waiting round prints only the first, because cron mails all
+// output.
+func (m *progressReporter) shouldReport(kind failureKind) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	last, before := m.reported[kind]
-	due := !before || m.waits == "" && time.Since(last) >= failureEvery
+	last, seen := m.reported[kind]
+	due := !seen || m.waitDeadline == "" && time.Since(last) >= failureReportInterval
 	if due {
 		m.reported[kind] = time.Now()
 	}
 	return due
 }
 
-// isFailing reports whether a failure was printed, and nothing has succeeded since.
-func (m *messages) isFailing() bool {
+// isFailing reports whether a failure has been printed and nothing has succeeded since.
+func (m *progressReporter) isFailing() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.reported) > 0
 }
 
-// failedAttempt is the callback for client.WithOnRetry. It gives up if no sidecar was there in time. In a
-// container, the sidecar may start a moment after the command. A sidecar that has answered once is only restarting.
-func (m *messages) failedAttempt(err error) {
+// reportFailure is the callback for client.WithOnRetry. It gives up if no sidecar has been reached within
+// sidecarTimeout, which allows for a sidecar container that starts slightly after the command. It never gives up on a
+// sidecar that has responded before, since that one is presumably restarting.
+func (m *progressReporter) reportFailure(err error) {
 	kind := failureKind{errorCode(err), !dialFailed(err)}
-	report := m.isDue(kind)
+	report := m.shouldReport(kind)
 	m.mu.Lock()
-	waits := m.waits
+	deadline := m.waitDeadline
 	m.reached = m.reached || kind.connected
-	absent := !m.reached && time.Since(m.began) >= m.within
+	absent := !m.reached && time.Since(m.start) >= m.sidecarTimeout
 	m.mu.Unlock()
 	switch {
 	case !report:
-	case waits == "":
+	case deadline == "":
 		m.print("%s; trying again", m.c.explain(err))
 	case kind.code == api.NoQuorum, kind.code == api.NoLeader:
-		m.print("no majority: waits until %s", waits)
+		m.print("no majority: waits until %s", deadline)
 	default:
-		m.print("%s; waits until %s", plainError(err), waits)
+		m.print("%s; waits until %s", errorText(err), deadline)
 	}
 	if absent && m.giveUp != nil {
 		m.giveUp(err)
 	}
 }
 
-// succeeded ends a series of failures.
-func (m *messages) succeeded() {
+// recordSuccess resets the current series of failures.
+func (m *progressReporter) recordSuccess() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.reported)
 	m.reached = true
 }
 
-// ask puts a question to the user at the terminal, and returns nil if the answer is one of accept.
-func (c *call) ask(ctx context.Context, question string, accept ...string) error {
-	nobody := &exitError{code: ExitUsage,
+// confirm prompts the user at the terminal and returns nil if the reply is one of accept.
+func (c *invocation) confirm(ctx context.Context, question string, accept ...string) error {
+	errNoTerminal := &exitError{code: ExitUsage,
 		text: "nothing was done: nobody can be asked here. Run it on a terminal, or say --yes"}
-	if c.stdin == nil || !c.host.terminal(c.stdin) {
-		return nobody
+	if c.stdin == nil || !c.host.isTerminal(c.stdin) {
+		return errNoTerminal
 	}
 	if c.out.write(question); c.out.err != nil {
 		return c.out.err
 	}
-	answers := make(chan string, 1)
-	go func() { // after a signal this goroutine blocks until the process ends
+	replies := make(chan string, 1)
+	go func() { // after a signal, this goroutine blocks until the process exits
 		text, _ := bufio.NewReader(c.stdin).ReadString('\n')
-		answers <- text
+		replies <- text
 	}()
-	answer := ""
+	reply := ""
 	select {
 	case <-ctx.Done():
-	case answer = <-answers:
+	case reply = <-replies:
 	}
 	switch {
-	case slices.Contains(accept, strings.TrimSpace(answer)):
+	case slices.Contains(accept, strings.TrimSpace(reply)):
 		return nil
-	case answer != "":
+	case reply != "":
 		return errors.New("nothing was done")
 	}
-	c.out.line("") // ends the line of the question
+	c.out.line("") // terminate the prompt's line
 	if ctx.Err() != nil {
 		return errors.New("nothing was done: interrupted")
 	}
-	return nobody
+	return errNoTerminal
 }
 
-// repeat calls f, and again at each interval, until f returns true or ctx ends.
-func repeat(ctx context.Context, interval time.Duration, f func() (done bool)) {
+// pollUntil calls f immediately and then at each interval, until f returns true or ctx is done.
+func pollUntil(ctx context.Context, interval time.Duration, f func() (done bool)) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for !f() {
@@ -311,7 +313,7 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
 }
 
-// formatValue formats a value as people type it: 24h, not 24h0m0s.
+// formatValue formats a value as a user would type it: 24h rather than 24h0m0s.
 func formatValue(value any) string {
 	text := fmt.Sprint(value)
 	if strings.HasSuffix(text, "m0s") {
@@ -323,17 +325,16 @@ func formatValue(value any) string {
 	return text
 }
 
-// ago formats the time since an event.
-func ago(d time.Duration) string {
+// formatAgo formats the time since an event.
+func formatAgo(d time.Duration) string {
 	if d < time.Millisecond {
 		return "now"
 	}
 	return formatDuration(d) + " ago"
 }
 
-// formatTime formats a time in the zone of this machine. It omits the date if that is the date of
-// now.
-func (c *call) formatTime(t, now time.Time) string {
+// formatTime formats t in the local time zone. The date is omitted if it is the same as that of now.
+func (c *invocation) formatTime(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}

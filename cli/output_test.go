@@ -18,7 +18,7 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// What a sidecar answers in these tests: the shapes of the API.
+// Sample API responses that the fake sidecar returns in these tests.
 const (
 	nightlyHeld = `{"name":"nightly","state":"held","limit":1,"index":913,
 		"holders":[{"owner":"web-0","token":42,"limit":1,"held_ms":492000,"expires_in_ms":9100,"metadata":{"job":"report","commit":"4f2a"},
@@ -27,7 +27,7 @@ const (
 	tableShared = `{"name":"table","state":"held","limit":null,"index":7,"holder_count":18,"queue_length":0,
 		"holders":[{"owner":"r\u001b[31med","token":7,"limit":null,"held_ms":200,"expires_in_ms":14000,"metadata":{},
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":0,"via_node":"n2"}]}`
-	reportKept = `{"name":"report","state":"held","limit":1,"index":8,"queue_length":0,
+	reportInLockDelay = `{"name":"report","state":"held","limit":1,"index":8,"queue_length":0,
 		"holders":[{"owner":"n1","token":9,"limit":1,"held_ms":2000,"expires_in_ms":599800,"metadata":{},"ended":"forced",
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":0,"via_node":"n2"}]}`
 	nightlyHistory = `{"name":"nightly","index":913,
@@ -39,12 +39,12 @@ const (
 	bossLed = `{"name":"boss","index":5,"leader":{"owner":"web-0","value":"10.0.0.1:8080","token":48,"held_ms":60000,"expires_in_ms":14000,"metadata":{},
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":1000,"via_node":"n1"},
 		"candidates":[{"owner":"web-1","value":"10.0.0.2:8080","waited_ms":3000,"metadata":{},"via_node":"n2"}]}`
-	bossHistory = `{"name":"boss","index":5,"events":[],"notable":[]}`
-	member      = `{"name":"%","id":"id-%","address":"127.0.0.1:1%","role":"voter","zone":null,"healthy":true,"last_contact_ms":5,"version":"devel"}`
+	bossHistory    = `{"name":"boss","index":5,"events":[],"notable":[]}`
+	memberTemplate = `{"name":"%","id":"id-%","address":"127.0.0.1:1%","role":"voter","zone":null,"healthy":true,"last_contact_ms":5,"version":"devel"}`
 )
 
 // invokeOn runs a command against a fake sidecar and checks its exit code.
-func invokeOn(t *testing.T, s *fakeSidecar, code int, args ...string) outcome {
+func invokeOn(t *testing.T, s *fakeSidecar, code int, args ...string) invocationResult {
 	t.Helper()
 	out := invoke(t, []string{"SIDELOCK_SERVER=" + s.URL}, args...)
 	if out.code != code {
@@ -53,7 +53,7 @@ func invokeOn(t *testing.T, s *fakeSidecar, code int, args ...string) outcome {
 	return out
 }
 
-// wantText compares what was printed with a text whose lines are indented with tabs.
+// wantText compares got with want, ignoring the tabs that indent the lines of want.
 func wantText(t *testing.T, got, want string) {
 	t.Helper()
 	var lines []string
@@ -65,9 +65,9 @@ func wantText(t *testing.T, got, want string) {
 	}
 }
 
-func TestLocksAreListedInATable(t *testing.T) {
+func TestLocks_PrintsTable(t *testing.T) {
 	s := newFakeSidecar(t)
-	s.on("GET /v1/locks", 200, `{"locks":[`+nightlyHeld+`,`+reportKept+`,`+tableShared+
+	s.on("GET /v1/locks", 200, `{"locks":[`+nightlyHeld+`,`+reportInLockDelay+`,`+tableShared+
 		`,{"name":"used","state":"free","limit":1,"holders":[],"index":3,"queue_length":0}],"next":null}`)
 	wantText(t, invokeOn(t, s, ExitOK, "locks", "--prefix", "n").stdout, `
 		LOCK     STATE   HOLDER                TOKEN  FOR    TIME LEFT       WAITING
@@ -76,14 +76,14 @@ func TestLocksAreListedInATable(t *testing.T) {
 		table    held    r�[31med and 17 more  7      200ms  14s             0
 		used     free    -                     -      -      -               0
 	`)
-	if asked := strings.Join(s.queries(), "\n"); !strings.Contains(asked, "prefix=n") || strings.Contains(asked, "consistency") {
+	if asked := strings.Join(s.requests(), "\n"); !strings.Contains(asked, "prefix=n") || strings.Contains(asked, "consistency") {
 		t.Errorf("asked %s", asked)
 	}
 	invokeOn(t, s, ExitOK, "locks", "--all")
-	mustContain(t, strings.Join(s.queries(), "\n"), "GET /v1/locks?all=true&page_size=200")
+	mustContain(t, strings.Join(s.requests(), "\n"), "GET /v1/locks?all=true&page_size=200")
 }
 
-func TestNothingInUseIsSaid(t *testing.T) {
+func TestList_Empty_PrintsMessage(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks", 200, `{"locks":[],"next":null}`)
 	s.on("GET /v1/elections", 200, `{"elections":[],"next":null}`)
@@ -91,7 +91,7 @@ func TestNothingInUseIsSaid(t *testing.T) {
 	wantText(t, invokeOn(t, s, ExitOK, "elections", "--prefix", "a.").stdout, `no elections in use that begin with "a."`)
 }
 
-func TestElectionsAreListedInATable(t *testing.T) {
+func TestElections_PrintsTable(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/elections", 200, `{"elections":[`+bossLed+
 		`,{"name":"idle","leader":null,"candidate_count":0,"index":3}],"next":null}`)
@@ -102,7 +102,7 @@ func TestElectionsAreListedInATable(t *testing.T) {
 	`)
 }
 
-func TestShowTellsWhoHasItWhoWaitsAndWhatHappened(t *testing.T) {
+func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
 	s.on("GET /v1/locks/nightly/history", 200, nightlyHistory)
@@ -127,7 +127,7 @@ func TestShowTellsWhoHasItWhoWaitsAndWhatHappened(t *testing.T) {
 		web-0                           ...........========================>
 		. waited  = held, then: | released  x expired  ! forced  ? lost  > still held
 	`)
-	s.on("GET /v1/locks/report", 200, reportKept)
+	s.on("GET /v1/locks/report", 200, reportInLockDelay)
 	s.on("GET /v1/locks/report/history", 200, bossHistory)
 	wantText(t, invokeOn(t, s, ExitOK, "show", "report").stdout, `
 		lock report is not held, but its place is still taken
@@ -139,8 +139,8 @@ func TestShowTellsWhoHasItWhoWaitsAndWhatHappened(t *testing.T) {
 	`)
 }
 
-// TestPlaceAfterAForcedReleaseIsTakenUntilItsDeadline: nobody else gets it before.
-func TestPlaceAfterAForcedReleaseIsTakenUntilItsDeadline(t *testing.T) {
+// A force-released lock is unavailable to other clients until its lock-delay expires.
+func TestLocks_ForceReleased_ShowsLockDelay(t *testing.T) {
 	const forced = `{"name":"stuck","state":"held","limit":1,"index":8,"queue_length":0,
 		"holders":[{"owner":"n1","token":9,"limit":1,"held_ms":2000,"expires_in_ms":249742,"metadata":{},"ended":"forced",
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":0,"via_node":"n2"}]}`
@@ -152,7 +152,7 @@ func TestPlaceAfterAForcedReleaseIsTakenUntilItsDeadline(t *testing.T) {
 	`)
 }
 
-func TestShowTellsWhoLeads(t *testing.T) {
+func TestShow_Election_PrintsLeader(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/elections/boss", 200, bossLed)
 	s.on("GET /v1/elections/boss/history", 200, bossHistory)
@@ -169,7 +169,7 @@ func TestShowTellsWhoLeads(t *testing.T) {
 	`)
 }
 
-// sameJSON says whether two texts are the same JSON.
+// sameJSON reports whether a and b encode the same JSON value.
 func sameJSON(t *testing.T, a, b string) bool {
 	t.Helper()
 	var x, y any
@@ -182,7 +182,7 @@ func sameJSON(t *testing.T, a, b string) bool {
 	return reflect.DeepEqual(x, y)
 }
 
-func TestJSONIsWhatTheAPISays(t *testing.T) {
+func TestOutputJSON_MatchesAPIResponse(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks", 200, `{"locks":[`+nightlyHeld+`],"next":null}`)
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
@@ -201,7 +201,7 @@ func TestJSONIsWhatTheAPISays(t *testing.T) {
 	}
 }
 
-func TestEveryPageIsInTheJSON(t *testing.T) {
+func TestOutputJSON_IncludesAllPages(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks", 200, `{"locks":[`+nightlyHeld+`],"next":"nightly"}`)
 	s.on("GET /v1/locks?after=nightly&page_size=200", 200, `{"locks":[`+tableShared+`],"next":null}`)
@@ -211,8 +211,8 @@ func TestEveryPageIsInTheJSON(t *testing.T) {
 	}
 }
 
-// A sidecar that logs to /dev/null must not take SIGHUP for the end of its terminal.
-func TestIsTerminal_DevNull_IsNone(t *testing.T) {
+// A sidecar that logs to /dev/null must not treat SIGHUP as its terminal closing.
+func TestIsTerminal_DevNull_IsFalse(t *testing.T) {
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -223,29 +223,29 @@ func TestIsTerminal_DevNull_IsNone(t *testing.T) {
 	}
 }
 
-func TestMessages_ReasonChanges_IsReported(t *testing.T) {
+func TestProgress_NewFailureKind_IsReported(t *testing.T) {
 	var log strings.Builder
-	m := newMessages(&call{stderr: &log, name: "run"}, nil)
+	m := newProgressReporter(&invocation{stderr: &log, name: "run"}, nil)
 	refusal := func(code string) error { return &client.Error{Code: code} }
 	dial := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	for i := range 10 {
 		for _, err := range []error{fmt.Errorf("port %d: %w", i, io.EOF), refusal(api.Unauthenticated), refusal(api.NoLeader), dial} {
-			m.failedAttempt(err)
+			m.reportFailure(err)
 		}
 	}
 	m.out.flush()
 	if n := strings.Count(log.String(), "trying again\n"); n != 4 {
 		t.Errorf("%d lines instead of one for each reason:\n%s", n, &log)
 	}
-	m.succeeded()
-	m.failedAttempt(dial)
+	m.recordSuccess()
+	m.reportFailure(dial)
 	m.out.flush()
 	if n := strings.Count(log.String(), "trying again\n"); n != 5 {
 		t.Errorf("%d lines: the next outage was not reported", n)
 	}
 }
 
-func TestDurationsAreHumane(t *testing.T) {
+func TestFormatDuration_UsesTwoLargestUnits(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0ms", 450 * time.Millisecond: "450ms", 999900 * time.Microsecond: "999ms", time.Second: "1s",
 		8260 * time.Millisecond: "8.2s", 42900 * time.Millisecond: "42s",
@@ -258,27 +258,27 @@ func TestDurationsAreHumane(t *testing.T) {
 	}
 }
 
-// asked is the sidecar that answers in these tests.
-const asked = `{"name":"n1","id":"i","role":"voter","version":null,"data_dir":null,"troubles":[]}`
+// localNodeJSON describes the node that responds in these tests.
+const localNodeJSON = `{"name":"n1","id":"i","role":"voter","version":null,"data_dir":null,"troubles":[]}`
 
-// cluster is an answer of GET /v1/cluster. Its health is that of a group that is well.
-func cluster(leader string, tolerance string, members ...string) string {
-	return `{"id":"c1","name":null,"node":` + asked + `,"members":[` + strings.Join(members, ",") + `],"raft_leader":` + leader +
-		`,"term":3,"commit_index":20,"applied_index":18,"failure_tolerance":` + tolerance + `,"feature_level":1,"health":` + well + `}`
+// clusterJSON returns a response to GET /v1/cluster whose health is always healthy.
+func clusterJSON(leader string, tolerance string, members ...string) string {
+	return `{"id":"c1","name":null,"node":` + localNodeJSON + `,"members":[` + strings.Join(members, ",") + `],"raft_leader":` + leader +
+		`,"term":3,"commit_index":20,"applied_index":18,"failure_tolerance":` + tolerance + `,"feature_level":1,"health":` + healthyJSON + `}`
 }
 
-const well = `{"state":"healthy","says":"healthy: all is well","grants":true,"causes":[],"notes":[]}`
+const healthyJSON = `{"state":"healthy","says":"healthy: all is well","grants":true,"causes":[],"notes":[]}`
 
 func TestStatus_EachState_HasItsExitCode(t *testing.T) {
 	t.Parallel()
-	n1 := strings.ReplaceAll(member, "%", "n1")
-	answer := cluster(`{"name":"n1","id":"id-n1","address":"127.0.0.1:1n1"}`, "0", n1)
+	n1 := strings.ReplaceAll(memberTemplate, "%", "n1")
+	answer := clusterJSON(`{"name":"n1","id":"id-n1","address":"127.0.0.1:1n1"}`, "0", n1)
 	for _, c := range []struct {
 		health string
 		code   int
 		says   string
 	}{
-		{well, ExitOK, "healthy: all is well\n\nRaft leader"},
+		{healthyJSON, ExitOK, "healthy: all is well\n\nRaft leader"},
 		{`{"state":"at_risk","says":"at risk: S","grants":true,"causes":["A","B"],"notes":["N"]}`, ExitAtRisk,
 			"at risk: S\n  A\n  B\nnote: N\n"},
 		{`{"state":"stopped","says":"stopped: S","grants":false,"causes":[],"notes":[]}`, ExitFailed, "stopped: S\n\n"},
@@ -288,11 +288,11 @@ func TestStatus_EachState_HasItsExitCode(t *testing.T) {
 		if c.code == ExitFailed {
 			answer = strings.Replace(answer, `"failure_tolerance":0`, `"failure_tolerance":-1`, 1)
 		}
-		s.on("GET /v1/cluster", 200, strings.Replace(answer, well, c.health, 1))
+		s.on("GET /v1/cluster", 200, strings.Replace(answer, healthyJSON, c.health, 1))
 		mustContain(t, invokeOn(t, s, c.code, "status").stdout, c.says, "n1, term 3", "committed 20, applied here 18 (2 behind)",
 			"n1      voter, Raft leader  yes")
 		if got := invokeOn(t, s, c.code, "status", "--output", "json").stdout; !sameJSON(t, got,
-			strings.Replace(answer, well, c.health, 1)) {
+			strings.Replace(answer, healthyJSON, c.health, 1)) {
 			t.Errorf("%s", got)
 		}
 	}
@@ -304,7 +304,7 @@ func TestStatusReady_Ready_PrintsIt(t *testing.T) {
 	wantText(t, invokeOn(t, s, ExitOK, "status", "--ready").stdout, "ready")
 }
 
-func TestASidecarThatDoesNotAnswerIsExit1AndSaysWhatToDo(t *testing.T) {
+func TestCommand_SidecarDown_ExitsWithOne(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.Close()
@@ -317,10 +317,10 @@ func TestASidecarThatDoesNotAnswerIsExit1AndSaysWhatToDo(t *testing.T) {
 	}
 }
 
-// Clients give a sidecar 10 s to answer, which is too long for a person.
-func TestCommand_SidecarHangs_SaysSoSoon(t *testing.T) {
+// The client's usual timeout of 10 s is too long for interactive use.
+func TestCommand_SidecarHangs_FailsFast(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0") // the system takes connections, and nobody answers
+	l, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, but nothing responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -334,38 +334,38 @@ func TestCommand_SidecarHangs_SaysSoSoon(t *testing.T) {
 			began := time.Now()
 			out := invoke(t, nil, strings.Fields(command+" --server "+l.Addr().String())...)
 			mustContain(t, out.stderr, l.Addr().String()+" does not answer: it is paused")
-			if took := time.Since(began); out.code != ExitFailed || took > 3*answerWithin {
+			if took := time.Since(began); out.code != ExitFailed || took > 3*localReadTimeout {
 				t.Errorf("exit code %d after %s", out.code, took)
 			}
 		})
 	}
 }
 
-// A person wants to see what is left.
-func TestShow_NoMajority_PrintsLocalState(t *testing.T) {
+// Without quorum, an operator still wants to see the last known state.
+func TestShow_NoQuorum_PrintsLocalState(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	for path, local := range map[string]string{
 		"/v1/locks/nightly": nightlyHeld, "/v1/locks/nightly/history": nightlyHistory,
 		"/v1/elections/nightly/history": bossHistory,
 	} {
-		s.onLate("GET "+path, nil, "")
+		s.onDelayed("GET "+path, nil, "")
 		s.on("GET "+path+"?consistency=local", 200, local)
 	}
-	s.on("GET /v1/cluster", 200, strings.Replace(cluster("null", "-1"), well,
+	s.on("GET /v1/cluster", 200, strings.Replace(clusterJSON("null", "-1"), healthyJSON,
 		`{"state":"stopped","says":"stopped: no majority","grants":false,"causes":[],"notes":[]}`, 1))
 	began := time.Now()
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n",
 		"web-0", "this is what the sidecar knew last, because the group does not answer: stopped: no majority; `sidelock status` says more")
-	if took := time.Since(began); took > 3*settleWithin {
+	if took := time.Since(began); took > 3*stabilizeTimeout {
 		t.Errorf("it took %s", took)
 	}
-	s.onLate("GET /v1/locks", nil, "")
-	s.onLate("GET /v1/elections", nil, "")
+	s.onDelayed("GET /v1/locks", nil, "")
+	s.onDelayed("GET /v1/elections", nil, "")
 	s.on("GET /v1/locks?consistency=local&page_size=200", 200, `{"locks":[`+nightlyHeld+`],"next":null}`)
 	mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "web-0", "this is what the sidecar knew last")
 
-	// An agent has no data of its own.
+	// A proxy has no local state.
 	s.on("GET /v1/elections?consistency=local&page_size=200", 503, `{"code":"not_ready","title":"Not ready yet","status":503}`)
 	if got, want := invokeOn(t, s, ExitFailed, "elections").stderr,
 		"sidelock elections: GET /v1/elections: Not ready yet (not_ready); `sidelock status` shows what is wrong with the group\n"; got != want {
@@ -373,17 +373,17 @@ func TestShow_NoMajority_PrintsLocalState(t *testing.T) {
 	}
 }
 
-// A new Raft leader, or a slow one, is worth waiting for.
-func TestShow_HealthyGroupIsSlow_WaitsForConfirmedState(t *testing.T) {
+// A new or slow Raft leader is worth waiting for.
+func TestShow_SlowHealthyCluster_WaitsForLinearizableRead(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
-	s.onLate("GET /v1/locks/nightly/history", time.After(settleWithin), nightlyHistory)
-	s.on("GET /v1/cluster", 200, cluster("null", "1"))
+	s.onDelayed("GET /v1/locks/nightly/history", time.After(stabilizeTimeout), nightlyHistory)
+	s.on("GET /v1/cluster", 200, clusterJSON("null", "1"))
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n")
 }
 
-// wantDetail checks the last column of a row of a history.
+// wantDetail checks the last column of a history row.
 func wantDetail(t *testing.T, shown, event, want string) {
 	t.Helper()
 	rows := regexp.MustCompile(`(?m)^.* `+event+` +web-0 +42 +[-n1]+ +(.*)$`).FindAllStringSubmatch(shown, -1)
@@ -392,8 +392,8 @@ func wantDetail(t *testing.T, shown, event, want string) {
 	}
 }
 
-// Only the sidecar of the holder knows why it could not renew the lock.
-func TestShow_NotRenewedInTime_SaysWhy(t *testing.T) {
+// Only the holder's sidecar knows why it could not renew the lock.
+func TestShow_RenewalFailed_PrintsReason(t *testing.T) {
 	s := newFakeSidecar(t)
 	lost := func(name, reason, code string) string {
 		return fmt.Sprintf(`{"kind":"lock","name":%q,"owner":"web-0","token":42,"reason":%q,"why":null,"not_renewed":%s,"lost_ago_ms":9000}`,
@@ -411,8 +411,8 @@ func TestShow_NotRenewedInTime_SaysWhy(t *testing.T) {
 		"held 1m1s, last renewed 14s before, because: its sidecar could not renew it in time (no_quorum)")
 }
 
-// The times of the group's history stand still without a Raft leader.
-func TestShow_LostInOutage_SaysHowLongItWas(t *testing.T) {
+// The durations in the cluster's history exclude time without a Raft leader.
+func TestShow_LostInOutage_PrintsOutageDuration(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
 	s.on("GET /v1/locks/nightly/history", 200, `{"name":"nightly","index":9,"notable":[],"events":[
@@ -422,8 +422,8 @@ func TestShow_LostInOutage_SaysHowLongItWas(t *testing.T) {
 		"held 1m, 51s of that without a Raft leader, last renewed 1.3s before")
 }
 
-// The history has the cause of a long queue, and stays in sight.
-func TestShow_ManyWait_SumsThemUp(t *testing.T) {
+// The history shows the cause of a long queue, so the queue must not push it off the screen.
+func TestShow_LongQueue_IsSummarized(t *testing.T) {
 	s := newFakeSidecar(t)
 	var queue, candidates []string
 	for i := range 12 {
@@ -440,15 +440,15 @@ func TestShow_ManyWait_SumsThemUp(t *testing.T) {
 	mustContain(t, shown, "\n13 waiting: 2 of web-1, 1 of web-0, 1 of web-10, 1 of web-11, 1 of web-2, 7 of others\n")
 }
 
-// Nobody agrees to a warning that was not written.
-func TestAsk_OutputFails_IsNoConsent(t *testing.T) {
-	in, err := os.Open(writeFile(t, "yes\n"))
+// A user cannot consent to a warning that was never displayed.
+func TestConfirm_PromptNotWritten_Fails(t *testing.T) {
+	in, err := os.Open(writeConfigFile(t, "yes\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	c := &call{stdin: in, host: host{terminal: func(io.Writer) bool { return true }}, out: &printer{err: io.ErrClosedPipe}}
-	if err := c.ask(t.Context(), "Type yes: ", "yes"); !errors.Is(err, io.ErrClosedPipe) {
+	c := &invocation{stdin: in, host: hostEnv{isTerminal: func(io.Writer) bool { return true }}, out: &printer{err: io.ErrClosedPipe}}
+	if err := c.confirm(t.Context(), "Type yes: ", "yes"); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("%v", err)
 	}
 }

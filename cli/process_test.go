@@ -14,37 +14,37 @@ import (
 	"time"
 )
 
-// process is `sidelock …` under way, as a process of its own.
-type process struct {
+// testProcess is a sidelock command running as a separate process.
+type testProcess struct {
 	t        *testing.T
 	cmd      *exec.Cmd
-	out, log *transcript
+	out, log *outputBuffer
 	exited   chan struct{}
 	fifo     string
-	alive    *os.File      // its reading end, open before anybody writes: so no end is missed
-	job      int           // its number, if a shell started it; cmd is the shell then
-	dead     chan struct{} // closed when nothing of the command that it runs is alive, if that was started by sh
-	deadAt   time.Time     // then
+	alive    *os.File      // read end of fifo; opened before any writer so that EOF is not missed
+	jobPID   int           // the program's PID if a shell started it, in which case cmd is the shell
+	dead     chan struct{} // closed when all processes of a shellArgs command have exited
+	deadAt   time.Time     // when dead was closed
 }
 
-// start runs the program against a fake sidecar.
-func start(t *testing.T, s *fakeSidecar, args ...string) *process {
+// startSidelock runs the program against a fake sidecar.
+func startSidelock(t *testing.T, s *fakeSidecar, args ...string) *testProcess {
 	t.Helper()
-	return startWith(t, &exec.Cmd{}, s, args...)
+	return startSidelockWith(t, &exec.Cmd{}, s, args...)
 }
 
-func startWith(t *testing.T, cmd *exec.Cmd, s *fakeSidecar, args ...string) *process {
+func startSidelockWith(t *testing.T, cmd *exec.Cmd, s *fakeSidecar, args ...string) *testProcess {
 	t.Helper()
 	executable, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &process{t: t, cmd: cmd, out: newTranscript(), log: newTranscript(), exited: make(chan struct{}),
+	p := &testProcess{t: t, cmd: cmd, out: newOutputBuffer(), log: newOutputBuffer(), exited: make(chan struct{}),
 		dead: make(chan struct{}), fifo: t.TempDir() + "/alive"}
 	if cmd.Path == "" {
 		cmd.Path, cmd.Args = executable, []string{"sidelock"}
 	} else {
-		cmd.Args = append(cmd.Args, executable) // it will run that
+		cmd.Args = append(cmd.Args, executable) // the wrapper execs its arguments
 	}
 	cmd.Args = append(cmd.Args, args...)
 	cmd.Env = append(cmd.Environ(), asProgramVar+"=yes", "SIDELOCK_SERVER="+s.URL, "ALIVE="+p.fifo, "TZ=UTC")
@@ -61,7 +61,7 @@ func startWith(t *testing.T, cmd *exec.Cmd, s *fakeSidecar, args ...string) *pro
 	if cmd.Stderr == nil {
 		cmd.Stderr = p.log
 	}
-	cmd.WaitDelay = soon
+	cmd.WaitDelay = testTimeout
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func startWith(t *testing.T, cmd *exec.Cmd, s *fakeSidecar, args ...string) *pro
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		<-p.exited
-		for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) { // what a test that failed has left
+		for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) { // kill what a failed test left behind
 			if group, err := strconv.Atoi(m[1]); err == nil {
 				_ = syscall.Kill(-group, syscall.SIGKILL)
 			}
@@ -83,73 +83,73 @@ func startWith(t *testing.T, cmd *exec.Cmd, s *fakeSidecar, args ...string) *pro
 
 var pidLine = regexp.MustCompile(`pid (\d+)\n`)
 
-// number is the program's.
-func (p *process) number() int {
-	if p.job != 0 {
-		return p.job
+// programPID returns the PID of sidelock itself.
+func (p *testProcess) programPID() int {
+	if p.jobPID != 0 {
+		return p.jobPID
 	}
 	return p.cmd.Process.Pid
 }
 
-func (p *process) signal(s syscall.Signal) {
+func (p *testProcess) signal(s syscall.Signal) {
 	p.t.Helper()
-	if err := syscall.Kill(p.number(), s); err != nil {
+	if err := syscall.Kill(p.programPID(), s); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// exit waits for the end and returns the exit code.
-func (p *process) exit() int {
+// awaitExit waits for the program to exit and returns its exit code.
+func (p *testProcess) awaitExit() int {
 	p.t.Helper()
 	select {
 	case <-p.exited:
 		return p.cmd.ProcessState.ExitCode()
-	case <-time.After(soon):
+	case <-time.After(testTimeout):
 		p.t.Fatalf("it goes on and on:\n%s\n%s", p.out, p.log)
 		return -1
 	}
 }
 
-// wantExit waits for the end and checks the exit code.
-func (p *process) wantExit(code int) {
+// wantExit waits for the program to exit and checks its exit code.
+func (p *testProcess) wantExit(code int) {
 	p.t.Helper()
-	if got := p.exit(); got != code {
+	if got := p.awaitExit(); got != code {
 		p.t.Errorf("exit code %d, want %d", got, code)
 	}
 }
 
-// sh is a command: a shell that says its number and then does something. It and all that it starts
-// have a pipe open.
-func sh(script string) []string {
+// shellArgs returns the arguments for a command that prints its PID and then runs script. The command and all of its
+// descendants hold the test's FIFO open.
+func shellArgs(script string) []string {
 	return []string{"--", "sh", "-c", `exec 3<>"$ALIVE"; echo pid $$; ` + script}
 }
 
-// watch waits until the command has begun, and from then on for the death of all that it has
-// started.
-func (p *process) watch() {
+// watchCommand waits for the command to start, and then watches in the background for it and all of its descendants
+// to exit.
+func (p *testProcess) watchCommand() {
 	p.t.Helper()
-	p.pid()
+	p.commandPID()
 	go func() {
 		if _, err := io.Copy(io.Discard, p.alive); err != nil {
-			return // the test is over
+			return // the test has finished
 		}
 		p.deadAt = time.Now()
 		close(p.dead)
 	}()
 }
 
-// quiet waits until nothing of the command is alive.
-func (p *process) quiet() {
+// awaitCommandDead waits until all of the command's processes have exited.
+func (p *testProcess) awaitCommandDead() {
 	p.t.Helper()
 	select {
 	case <-p.dead:
-	case <-time.After(soon):
+	case <-time.After(testTimeout):
 		p.t.Fatalf("something of the command lives on:\n%s\n%s", p.out, p.log)
 	}
 }
 
-// loud fails if nothing of the command is alive.
-func (p *process) loud() {
+// wantCommandAlive fails the test if all of the command's processes have exited.
+func (p *testProcess) wantCommandAlive() {
 	p.t.Helper()
 	select {
 	case <-p.dead:
@@ -158,8 +158,8 @@ func (p *process) loud() {
 	}
 }
 
-// pid is the number that the command has printed, of its process and its group.
-func (p *process) pid() int {
+// commandPID returns the PID that the command printed, which is also its process group ID.
+func (p *testProcess) commandPID() int {
 	p.t.Helper()
 	pid, err := strconv.Atoi(p.out.await(p.t, pidLine.String())[1])
 	if err != nil {
@@ -168,12 +168,12 @@ func (p *process) pid() int {
 	return pid
 }
 
-// groupLives says whether anything of a process group is alive.
-func groupLives(group int) bool {
+// groupAlive reports whether the process group has a live process.
+func groupAlive(group int) bool {
 	return !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH) && !onlyZombies(group)
 }
 
-// writeProgram writes a file with that mode.
+// writeProgram writes a temporary file with the given mode and returns its path.
 func writeProgram(t *testing.T, mode os.FileMode, content string) string {
 	t.Helper()
 	path := t.TempDir() + "/program"

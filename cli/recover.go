@@ -13,8 +13,7 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// recoverCommand is `sidelock recover`: the way out when a group has lost most of its voters for
-// good.
+// recoverCommand implements `sidelock recover`, the last resort for a cluster that has permanently lost its quorum.
 type recoverCommand struct {
 	DataDir string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar, which must be stopped. Default: as for serve."`
 	Show    bool   `flag:"show" help:"Only show what the directory contains."`
@@ -22,44 +21,44 @@ type recoverCommand struct {
 	Stopped bool   `flag:"other-group-stopped" help:"Recover although another group ran in its place: all its sidecars are stopped."`
 }
 
-// errShown stops the recovery for `sidelock recover --show`, after the directory was shown.
-var errShown = errors.New("shown")
+// errShowOnly aborts the recovery once `sidelock recover --show` has described the directory.
+var errShowOnly = errors.New("shown")
 
-// Run shows the survivor, asks, and recovers.
-func (v *recoverCommand) Run(ctx context.Context, c *call) error {
+// Run describes the data directory, asks for confirmation, and performs the recovery.
+func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 	if v.Show && v.Yes {
-		return c.fault("yes", "contradicts --show, which changes nothing")
+		return c.flagError("yes", "contradicts --show, which changes nothing")
 	}
 	dir, err := c.dataDir(v.DataDir)
 	if err != nil {
 		return err
 	}
 	if v.Yes {
-		signal.Ignore(syscall.SIGPIPE) // a reader such as head may leave before the recovery
+		signal.Ignore(syscall.SIGPIPE) // a reader such as head may exit before the recovery is done
 	}
-	done, err := c.app.Recover(dir, version.Get().Version, func(s raftnode.Survivor) error {
-		c.printSurvivor(s)
+	result, err := c.app.Recover(dir, version.Get().Version, func(s raftnode.RecoverySource) error {
+		c.printRecoverySource(s)
 		switch {
-		case v.Show && s.Refusal != nil:
-			c.out.line("\n`sidelock recover` would refuse this directory: %v", s.Refusal)
-			return errShown
+		case v.Show && s.Err != nil:
+			c.out.line("\n`sidelock recover` would refuse this directory: %v", s.Err)
+			return errShowOnly
 		case v.Show:
-			return errShown
-		case s.Refusal != nil:
-			return s.Refusal
-		case s.Other != "" && !v.Stopped:
+			return errShowOnly
+		case s.Err != nil:
+			return s.Err
+		case s.OtherCluster != "" && !v.Stopped:
 			return fmt.Errorf("nothing was done: another group, cluster %s, runs in the place of this one, and both would grant "+
 				"the same locks. To join that group, move %s away and start the sidecar again. To continue with this "+
-				"directory instead, stop all sidecars of that group, and add --other-group-stopped", s.Other, s.Dir)
+				"directory instead, stop all sidecars of that group, and add --other-group-stopped", s.OtherCluster, s.Dir)
 		}
 		c.out.line(recoveryWarning, s.ClusterID)
 		if v.Yes {
 			return nil
 		}
-		return c.ask(ctx, "\nType the cluster's ID, or yes, to go on; anything else stops: ", "yes", s.ClusterID)
+		return c.confirm(ctx, "\nType the cluster's ID, or yes, to go on; anything else stops: ", "yes", s.ClusterID)
 	})
 	switch {
-	case errors.Is(err, errShown):
+	case errors.Is(err, errShowOnly):
 		return nil
 	case err != nil:
 		return err
@@ -67,18 +66,18 @@ func (v *recoverCommand) Run(ctx context.Context, c *call) error {
 	c.out.line("\nRecovered: this directory is a group of one now, cluster %s, in place of %s. Every fencing token "+
 		"from now on is above %d.\nNext: start its sidecar as before. Then move the data directories of the other members "+
 		"away, and start those with --cluster-state existing: they join as new members.",
-		done.ClusterID, done.Replaced, done.Token)
+		result.ClusterID, result.Replaced, result.Token)
 	if v.Yes {
-		c.out.err = nil // the recovery is done, with or without a reader
+		c.out.err = nil // the recovery succeeded even if its output was not read
 	}
 	return nil
 }
 
-func (c *call) printSurvivor(s raftnode.Survivor) {
+func (c *invocation) printRecoverySource(s raftnode.RecoverySource) {
 	written := "when it was written is not known"
 	if !s.Written.IsZero() {
 		now := time.Now()
-		written = fmt.Sprintf("written %s (%s)", c.formatTime(s.Written, now), ago(now.Sub(s.Written)))
+		written = fmt.Sprintf("written %s (%s)", c.formatTime(s.Written, now), formatAgo(now.Sub(s.Written)))
 	}
 	line := func(name, text string) { c.out.line("%-15s %s", name, text) }
 	line("data directory", s.Dir)
@@ -89,7 +88,7 @@ func (c *call) printSurvivor(s raftnode.Survivor) {
 	}
 	line("last entry", fmt.Sprintf("term %d, index %d, %s", s.Term, s.Index, written))
 	line("holds", fmt.Sprintf("%s, %s, %s, %s; last fencing token %d\n", plural(s.Counts.Leases, "lease"),
-		plural(s.Counts.LocksHeld, "held lock"), plural(s.Counts.ElectionsLed, "led election"),
+		plural(s.Counts.LocksHeld, "held lock"), plural(s.Counts.ElectionsWithLeader, "led election"),
 		plural(s.Counts.Waiters, "waiter"), s.Token))
 	members := [][]string{{"MEMBER", "ROLE", "ADDRESS", "ID"}}
 	for _, m := range s.Members {
@@ -104,7 +103,7 @@ func (c *call) printSurvivor(s raftnode.Survivor) {
 	}
 }
 
-// recoveryWarning is for the one who recovers. It has a place for the cluster's ID.
+// recoveryWarning is shown before a recovery. It is a format string that takes the cluster ID.
 const recoveryWarning = `
 Of all survivors recover one: that with the highest term of its last entry, and among equals the
 highest index. It knows most. "sidelock recover --show" on the others' machines tells what they have.

@@ -13,31 +13,31 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-var survivorOfThree = raftnode.Survivor{
+var survivorOfThree = raftnode.RecoverySource{
 	Dir: "/var/lib/sidelock", ID: "n_me", ClusterID: "cluster-a", Replaced: []string{"cluster-z"}, Term: 7, Index: 914,
 	Token:   48,
 	Written: time.Date(2026, 1, 5, 3, 12, 5, 0, time.UTC),
 	Members: []raftnode.Sidecar{{ID: "n_me", Role: raftnode.Voter}, {ID: "n_b", Name: "web-1", Address: "10.0.0.2:5626",
-		Role: raftnode.Voter}, {ID: "n_c", Role: raftnode.Spare}},
-	Counts: lease.Counts{Leases: 3, LocksHeld: 1, ElectionsLed: 2},
+		Role: raftnode.Voter}, {ID: "n_c", Role: raftnode.NonVoter}},
+	Counts: lease.Counts{Leases: 3, LocksHeld: 1, ElectionsWithLeader: 2},
 }
 
-// recovery is a recovery under test, and what came of it.
-type recovery struct {
-	outcome
-	dir   string
-	asked bool  // the survivor was shown
-	went  bool  // on
-	err   error // of ask
+// recoveryResult is the result of running `sidelock recover` in a test.
+type recoveryResult struct {
+	invocationResult
+	dir       string
+	shown     bool  // the directory was described
+	proceeded bool  // the recovery went ahead
+	err       error // returned by ask
 }
 
-// recoverWith runs the command at a terminal, or not, at which a person types.
-func recoverWith(t *testing.T, terminal bool, typed string, args ...string) *recovery {
+// recoverWith runs the command with typed as its input, which optionally counts as a terminal.
+func recoverWith(t *testing.T, terminal bool, typed string, args ...string) *recoveryResult {
 	t.Helper()
-	return recoverSurvivor(t, survivorOfThree, terminal, typed, args...)
+	return recoverFrom(t, survivorOfThree, terminal, typed, args...)
 }
 
-func recoverSurvivor(t *testing.T, s raftnode.Survivor, terminal bool, typed string, args ...string) *recovery {
+func recoverFrom(t *testing.T, s raftnode.RecoverySource, terminal bool, typed string, args ...string) *recoveryResult {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	in, out, err := os.Pipe()
@@ -51,18 +51,18 @@ func recoverSurvivor(t *testing.T, s raftnode.Survivor, terminal bool, typed str
 	if err := out.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r := &recovery{}
-	c := &call{
-		app: App{Recover: func(dir, release string, ask func(raftnode.Survivor) error) (raftnode.Recovered, error) {
-			r.dir, r.asked = dir, true
+	r := &recoveryResult{}
+	c := &invocation{
+		app: App{Recover: func(dir, release string, ask func(raftnode.RecoverySource) error) (raftnode.RecoveryResult, error) {
+			r.dir, r.shown = dir, true
 			if r.err = ask(s); r.err != nil {
-				return raftnode.Recovered{}, r.err
+				return raftnode.RecoveryResult{}, r.err
 			}
-			r.went = true
-			return raftnode.Recovered{ClusterID: "cluster-b", Replaced: "cluster-a", Token: 4711}, nil
+			r.proceeded = true
+			return raftnode.RecoveryResult{ClusterID: "cluster-b", Replaced: "cluster-a", Token: 4711}, nil
 		}},
 		env:   newEnvironment([]string{"HOME=/h"}),
-		host:  host{terminal: func(w io.Writer) bool { return terminal && w == in }, zone: time.UTC},
+		host:  hostEnv{isTerminal: func(w io.Writer) bool { return terminal && w == in }, zone: time.UTC},
 		stdin: in, stdout: &stdout, stderr: &stderr, signals: make(chan os.Signal), exit: func(int) {},
 	}
 	r.code = run(append([]string{"recover"}, args...), c)
@@ -70,9 +70,9 @@ func recoverSurvivor(t *testing.T, s raftnode.Survivor, terminal bool, typed str
 	return r
 }
 
-func TestRecoverShowsWhatSurvivorsAreComparedByAndWhatIsLost(t *testing.T) {
+func TestRecover_PrintsLogPositionAndWarning(t *testing.T) {
 	r := recoverWith(t, true, "cluster-a\n", "--data-dir", "/d")
-	if r.code != ExitOK || !r.went || r.dir != "/d" {
+	if r.code != ExitOK || !r.proceeded || r.dir != "/d" {
 		t.Fatalf("%+v", r)
 	}
 	mustContain(t, r.stdout, "/var/lib/sidelock", "term 7, index 914, written 2026-01-05 03:12:05",
@@ -83,11 +83,11 @@ func TestRecoverShowsWhatSurvivorsAreComparedByAndWhatIsLost(t *testing.T) {
 		"start those with --cluster-state existing: they join as new members.\n")
 }
 
-func TestRecoverGoesOnOnlyAfterTheRightWord(t *testing.T) {
+func TestRecover_RequiresExactConfirmation(t *testing.T) {
 	for typed, goes := range map[string]bool{"yes\n": true, " cluster-a \n": true, "cluster-a": true, "y\n": false,
 		"YES\n": false, "\n": false, "cluster-b\n": false, "no\nyes\n": false} {
 		r := recoverWith(t, true, typed)
-		if r.went != goes || r.dir != "/h/.local/state/sidelock" {
+		if r.proceeded != goes || r.dir != "/h/.local/state/sidelock" {
 			t.Errorf("%q: %+v", typed, r)
 		}
 		if !goes && (r.code != ExitFailed || !strings.Contains(r.stderr, "nothing was done") ||
@@ -97,51 +97,51 @@ func TestRecoverGoesOnOnlyAfterTheRightWord(t *testing.T) {
 	}
 }
 
-func TestRecoverWithNobodyToAskNeedsYes(t *testing.T) {
-	for what, r := range map[string]*recovery{"no terminal": recoverWith(t, false, "yes\n"),
+func TestRecover_NonInteractive_RequiresYesFlag(t *testing.T) {
+	for what, r := range map[string]*recoveryResult{"no terminal": recoverWith(t, false, "yes\n"),
 		"nobody types": recoverWith(t, true, "")} {
-		if r.went || r.code != ExitUsage || !strings.Contains(r.stderr, "--yes") ||
+		if r.proceeded || r.code != ExitUsage || !strings.Contains(r.stderr, "--yes") ||
 			!strings.Contains(r.stdout, "term 7, index 914") {
 			t.Errorf("%s: exit code %d: %s", what, r.code, r.stderr)
 		}
 	}
-	if r := recoverWith(t, false, "", "--yes"); !r.went || r.code != ExitOK || strings.Contains(r.stdout, "Type") {
+	if r := recoverWith(t, false, "", "--yes"); !r.proceeded || r.code != ExitOK || strings.Contains(r.stdout, "Type") {
 		t.Errorf("--yes: %+v", r)
 	}
 }
 
-func TestRecoverShowChangesNothing(t *testing.T) {
+func TestRecoverShow_ChangesNothing(t *testing.T) {
 	r := recoverWith(t, true, "yes\n", "--show")
-	if r.went || r.code != ExitOK || !strings.Contains(r.stdout, "term 7, index 914") ||
+	if r.proceeded || r.code != ExitOK || !strings.Contains(r.stdout, "term 7, index 914") ||
 		strings.Contains(r.stdout, "WARNING") {
 		t.Errorf("%+v", r)
 	}
-	if r = recoverWith(t, true, "yes\n", "--show", "--yes"); r.asked || r.code != ExitUsage {
+	if r = recoverWith(t, true, "yes\n", "--show", "--yes"); r.shown || r.code != ExitUsage {
 		t.Errorf("--show --yes: %+v", r)
 	}
 }
 
 func TestRecoverShow_NothingToRecover_ShowsContent(t *testing.T) {
 	s := survivorOfThree
-	s.Refusal = errors.New("it has lost nobody")
-	r := recoverSurvivor(t, s, false, "", "--show")
+	s.Err = errors.New("it has lost nobody")
+	r := recoverFrom(t, s, false, "", "--show")
 	if r.code != ExitOK || !strings.Contains(r.stdout, "term 7, index 914") || !strings.Contains(r.stdout, "lost nobody") {
 		t.Errorf("--show: %+v", r)
 	}
-	if r = recoverSurvivor(t, s, false, "", "--yes"); r.went || r.code != ExitFailed || strings.Contains(r.stdout, "WARNING") {
+	if r = recoverFrom(t, s, false, "", "--yes"); r.proceeded || r.code != ExitFailed || strings.Contains(r.stdout, "WARNING") {
 		t.Errorf("--yes: %+v", r)
 	}
 }
 
-// The advice of an outage must not lead to two groups that grant the same locks.
-func TestRecover_OtherGroupRuns_NeedsForce(t *testing.T) {
+// Following the advice given during an outage must not cause split brain.
+func TestRecover_SplitBrainRisk_RequiresOverride(t *testing.T) {
 	s := survivorOfThree
-	s.Other = "cluster-n"
-	r := recoverSurvivor(t, s, false, "", "--yes")
-	if r.went || r.code != ExitFailed || !strings.Contains(r.stderr, "cluster-n, runs in the place of this one") {
+	s.OtherCluster = "cluster-n"
+	r := recoverFrom(t, s, false, "", "--yes")
+	if r.proceeded || r.code != ExitFailed || !strings.Contains(r.stderr, "cluster-n, runs in the place of this one") {
 		t.Errorf("without --other-group-stopped: %+v", r)
 	}
-	if r = recoverSurvivor(t, s, false, "", "--yes", "--other-group-stopped"); !r.went || r.code != ExitOK {
+	if r = recoverFrom(t, s, false, "", "--yes", "--other-group-stopped"); !r.proceeded || r.code != ExitOK {
 		t.Errorf("with it: %+v", r)
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
-// releaseCommand is `sidelock release`, with which an administrator ends grants of others.
+// releaseCommand implements `sidelock release`, which lets an administrator force-release the grants of other
+// clients.
 type releaseCommand struct {
 	Name      string
 	Force     bool   `flag:"force" required:"" help:"Needed, because this ends the grants of other clients. Release your own with its lease ID through the API."`
@@ -23,13 +24,14 @@ type releaseCommand struct {
 	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Instead of NAME: end the grants of all names with this prefix."`
 	Owner     string `flag:"owner" placeholder:"OWNER" help:"Instead of NAME: end the grants of this owner, or of all processes of this host."`
 
-	administration
+	adminFlags
 }
 
-// Run ends the selected grants. Without a reason, or without the token for NAME, it only shows them.
-func (l *releaseCommand) Run(ctx context.Context, c *call) error {
+// Run force-releases the selected grants. If the reason is missing, or NAME is given without a token, it only lists
+// them.
+func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 	if !l.Force {
-		return c.fault("force", "is needed, because this ends the grants of other clients")
+		return c.flagError("force", "is needed, because this ends the grants of other clients")
 	}
 	if many := l.Prefix != "" || l.Owner != ""; many == (l.Name != "") || many && l.Token != 0 {
 		return usageError("write either NAME, with its --token, or --prefix or --owner for many")
@@ -38,33 +40,33 @@ func (l *releaseCommand) Run(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	grants, err := l.grants(ctx, cl)
+	grants, err := l.selectGrants(ctx, cl)
 	switch {
 	case err != nil:
 		return err
 	case len(grants) == 0:
 		return l.noSuchGrant()
 	case l.Reason == "" || l.Name != "" && l.Token == 0:
-		return l.showGrants(grants)
+		return l.dryRunError(grants)
 	}
-	ended, longest, err := l.endAll(ctx, cl, grants)
+	released, longest, err := l.releaseAll(ctx, cl, grants)
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, client.ErrStaleToken):
 		return unknownOutcome("no selected grant is active any more; this command ended %d of %d, and possibly "+
-			"more, because a response was lost", ended, len(grants))
+			"more, because a response was lost", released, len(grants))
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return unknownOutcome("%d of %d grants were ended, then: %s; repeat the command", ended, len(grants), c.explain(err))
+		return unknownOutcome("%d of %d grants were ended, then: %s; repeat the command", released, len(grants), c.explain(err))
 	case err != nil:
-		return fmt.Errorf("%d of %d grants were ended, then: %w; repeat the command", ended, len(grants), err)
-	case ended == 0:
+		return fmt.Errorf("%d of %d grants were ended, then: %w; repeat the command", released, len(grants), err)
+	case released == 0:
 		return l.noSuchGrant()
 	case longest == 0:
-		c.out.line("ended %s; free now", plural(ended, "grant"))
+		c.out.line("ended %s; free now", plural(released, "grant"))
 		return nil
 	case l.Name != "":
-		c.out.line("%s, repeat with `--immediate`.", howToStop(grants[0].Holder))
+		c.out.line("%s, repeat with `--immediate`.", stopAdvice(grants[0].Holder))
 	}
-	c.out.line("ended %s; free when the holder releases it, in %s at the latest", plural(ended, "grant"),
+	c.out.line("ended %s; free when the holder releases it, in %s at the latest", plural(released, "grant"),
 		formatDuration(longest.Duration()))
 	return nil
 }
@@ -73,43 +75,43 @@ func (l *releaseCommand) noSuchGrant() error {
 	return fmt.Errorf("nothing was done: there is no such grant; `sidelock %ss` shows who holds what", l.Kind)
 }
 
-// namedGrant is a grant and the name of its lock or election.
+// namedGrant is a grant together with the name of its resource.
 type namedGrant struct {
 	name string
 	api.Holder
 }
 
-// grants returns the selected grants.
-func (l *releaseCommand) grants(ctx context.Context, cl *admin.Admin) (selected []namedGrant, err error) {
-	kind, all := client.Kind(l.Kind), make([]*entry, 1)
+// selectGrants returns the grants that match the flags.
+func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (selected []namedGrant, err error) {
+	kind, views := client.Kind(l.Kind), make([]*resourceView, 1)
 	if l.Name != "" {
-		all[0], err = getEntry(ctx, cl, kind, l.Name)
+		views[0], err = getResource(ctx, cl, kind, l.Name)
 	} else {
-		all, err = entries(ctx, cl, kind, admin.ListOptions{Prefix: l.Prefix})
+		views, err = listResources(ctx, cl, kind, admin.ListOptions{Prefix: l.Prefix})
 	}
-	for _, e := range all {
-		if e.held > len(e.Holders) && err == nil { // a list has only the first ones
-			e, err = getEntry(ctx, cl, kind, e.Name)
+	for _, e := range views {
+		if e.holderCount > len(e.Holders) && err == nil { // lists truncate the holders
+			e, err = getResource(ctx, cl, kind, e.Name)
 		}
 		for _, h := range e.Holders {
 			ofOwner := l.Owner == "" || l.Owner == h.Owner || l.Owner == hostOf(h.Owner)
-			ending := h.Ended == "forced" && !l.Immediate && l.Name == ""
-			if ofOwner && !ending && cmp.Or(l.Token, h.Token) == h.Token {
+			alreadyForced := h.Ended == "forced" && !l.Immediate && l.Name == ""
+			if ofOwner && !alreadyForced && cmp.Or(l.Token, h.Token) == h.Token {
 				selected = append(selected, namedGrant{e.Name, h})
 			}
 		}
 	}
-	if len(selected) == 0 && l.Token != 0 && l.Reason != "" { // the answer for a name has only the first holders too
+	if len(selected) == 0 && l.Token != 0 && l.Reason != "" { // a single resource's holders may be truncated too
 		selected = []namedGrant{{l.Name, api.Holder{Token: l.Token}}}
 	}
 	return selected, err
 }
 
-// showGrants returns an error that lists the first grants, and says what to add to end them.
-func (l *releaseCommand) showGrants(grants []namedGrant) error {
+// dryRunError returns an error that lists the first few grants and the flags needed to release them.
+func (l *releaseCommand) dryRunError(grants []namedGrant) error {
 	text, add := fmt.Sprintf("nothing was done. This selects %s:", plural(len(grants), "grant")), "--reason '…'"
-	for _, g := range grants[:min(len(grants), fewRows)] {
-		text += "\n  " + safe(g.name+": "+heldBy(client.KindLock, g.Holder))
+	for _, g := range grants[:min(len(grants), maxDetailRows)] {
+		text += "\n  " + sanitize(g.name+": "+describeHolder(client.KindLock, g.Holder))
 	}
 	if l.Name != "" {
 		add = fmt.Sprintf("--token %d %s", grants[0].Token, add)
@@ -117,51 +119,51 @@ func (l *releaseCommand) showGrants(grants []namedGrant) error {
 	return &exitError{code: ExitUsage, text: text + "\nTo release it add: " + add}
 }
 
-// howToStop returns how to stop a holder that may still run. It never names the process of `sidelock run`: that
-// is just ending its command, which would go on without it.
-func howToStop(h api.Holder) string {
-	process := processOwner.FindStringSubmatch(h.Owner)
+// stopAdvice explains how to stop a holder that may still be running. It never suggests killing a `sidelock run`
+// process, which is busy terminating its command; the command would otherwise survive it.
+func stopAdvice(h api.Holder) string {
+	process := processOwnerPattern.FindStringSubmatch(h.Owner)
 	switch command := h.Metadata[commandKey]; {
 	case command != "":
 		return fmt.Sprintf("sidelock is ending %s of %s: wait. Do not kill sidelock, or the job goes on beside the "+
-			"next one. If its machine is certainly dead", safe(command), safe(h.Owner))
-	case process != nil && process[2] != "1": // of a container, where kill has no effect on it
+			"next one. If its machine is certainly dead", sanitize(command), sanitize(h.Owner))
+	case process != nil && process[2] != "1": // kill has no effect on a container's PID 1
 		return fmt.Sprintf("The job may still run: on %s, `kill -9 %s`, and end what it has started. If it is certainly dead",
 			process[1], process[2])
 	}
 	return "The job may still run: stop it. If it is certainly dead"
 }
 
-// endAll ends grants, several at a time. It returns how many it ended, and the longest time until one of
-// their names is free. A grant that has ended meanwhile does not count. If this command may have ended
+// releaseAll force-releases grants concurrently. It returns how many it released and the longest time until one of
+// the resources becomes free. Grants that were already gone are not counted. If this command may itself have released
 // such a grant, the error matches both ErrStaleToken and ErrOutcomeUnknown.
-func (l *releaseCommand) endAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (ended int,
+func (l *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (released int,
 	longest api.Milliseconds, failed error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var (
 		mu      sync.Mutex
 		unknown error
-		calls   sync.WaitGroup
-		slots   = make(chan struct{}, releasesAtOnce)
+		wg      sync.WaitGroup
+		slots   = make(chan struct{}, maxConcurrentReleases)
 	)
 	for _, g := range grants {
 		slots <- struct{}{}
-		calls.Go(func() {
+		wg.Go(func() {
 			defer func() { <-slots }()
-			done, err := cl.ForceRelease(ctx, client.Kind(l.Kind), g.name, g.Token, l.Reason, l.Immediate)
+			resp, err := cl.ForceRelease(ctx, client.Kind(l.Kind), g.name, g.Token, l.Reason, l.Immediate)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
 			case err == nil:
-				ended, longest = ended+1, max(longest, done.FreeIn)
+				released, longest = released+1, max(longest, resp.FreeIn)
 			case !errors.Is(err, client.ErrStaleToken):
-				cancel(err) // the first one counts
+				cancel(err) // the first error wins
 			case errors.Is(err, client.ErrOutcomeUnknown):
 				unknown = err
 			}
 		})
 	}
-	calls.Wait()
-	return ended, longest, cmp.Or(context.Cause(ctx), unknown)
+	wg.Wait()
+	return released, longest, cmp.Or(context.Cause(ctx), unknown)
 }

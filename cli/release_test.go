@@ -9,40 +9,40 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// admin is a fake sidecar with an admin socket in a data directory.
-func administered(t *testing.T) (*fakeSidecar, string) {
+// newAdminSidecar returns a fake sidecar and the data directory that contains its admin socket.
+func newAdminSidecar(t *testing.T) (*fakeSidecar, string) {
 	t.Helper()
 	s, dir := newFakeSidecar(t), t.TempDir()
-	s.onSocket(t, dir+"/admin.sock")
+	s.listenUnix(t, dir+"/admin.sock")
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
 	s.on("GET /v1/locks/idle", 200, `{"name":"idle","state":"free","limit":1,"holders":[],"queue":[],"index":3}`)
 	s.on("GET /v1/elections/boss", 200, bossLed)
 	return s, dir
 }
 
-func TestForceWithoutATokenShowsWhichToNameAndDoesNothing(t *testing.T) {
-	s, dir := administered(t)
+func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
+	s, dir := newAdminSidecar(t)
 	out := invokeOn(t, s, ExitUsage, "release", "--force", "nightly", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done", "held by web-0 (commit=4f2a job=report) for 8m12s (token 42)", "add: --token 42 --reason")
 	out = invokeOn(t, s, ExitUsage, "release", "--force", "--kind", "election", "boss", "--reason", "x", "--data-dir", dir)
 	mustContain(t, out.stderr, "boss: held by web-0 for 1m (token 48)")
-	s.on("GET /v1/locks/report", 200, reportKept)
+	s.on("GET /v1/locks/report", 200, reportInLockDelay)
 	out = invokeOn(t, s, ExitUsage, "release", "--force", "report", "--data-dir", dir)
 	mustContain(t, out.stderr, "\n  report: still taken for 9m59s after a forced release of n1 (token 9)",
 		"To release it add: --token 9 --reason")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "idle", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant; `sidelock locks` shows")
-	for _, asked := range s.queries() {
+	for _, asked := range s.requests() {
 		if !strings.HasPrefix(asked, "GET ") {
 			t.Errorf("asked %s", asked)
 		}
 	}
 }
 
-// The sidecar at --server tells where its admin socket is.
-func TestRelease_ForceWithoutDataDir_AsksTheSidecar(t *testing.T) {
-	s, dir := administered(t)
-	s.on("GET /v1/cluster", 200, strings.Replace(cluster(oneLeads, "1", voterOne), `"data_dir":null`,
+// The sidecar at --server reports where its admin socket is.
+func TestRelease_NoDataDir_QueriesSidecar(t *testing.T) {
+	s, dir := newAdminSidecar(t)
+	s.on("GET /v1/cluster", 200, strings.Replace(clusterJSON(leaderOne, "1", voterOne), `"data_dir":null`,
 		`"data_dir":"`+dir+`"`, 1))
 	s.on("DELETE /v1/locks/nightly/holders/42", 200,
 		`{"name":"nightly","state":"forced","owner":"web-0","token":42,"free_in_ms":0}`)
@@ -50,8 +50,8 @@ func TestRelease_ForceWithoutDataDir_AsksTheSidecar(t *testing.T) {
 	wantText(t, out.stdout, "ended 1 grant; free now")
 }
 
-func TestForceEndsTheNamedGrantThroughTheAdminSocket(t *testing.T) {
-	s, dir := administered(t)
+func TestRelease_UsesAdminSocket(t *testing.T) {
+	s, dir := newAdminSidecar(t)
 	s.on("DELETE /v1/locks/nightly/holders/42", 200,
 		`{"name":"nightly","state":"forced","owner":"web-0","token":42,"free_in_ms":8000}`)
 	args := []string{"release", "--force", "nightly", "--token", "42", "--reason", "stuck since noon", "--data-dir", dir}
@@ -60,7 +60,7 @@ func TestForceEndsTheNamedGrantThroughTheAdminSocket(t *testing.T) {
 		"The job may still run: stop it. If it is certainly dead, repeat with `--immediate`.\n"+
 			"ended 1 grant; free when the holder releases it, in 8s at the latest")
 	invokeOn(t, s, ExitOK, append(args, "--immediate")...)
-	asked := s.queries()
+	asked := s.requests()
 	mustContain(t, asked[1], "/holders/42?", "reason=stuck")
 	mustContain(t, asked[3], "immediate=true")
 	if strings.Contains(asked[1], "immediate") {
@@ -68,20 +68,20 @@ func TestForceEndsTheNamedGrantThroughTheAdminSocket(t *testing.T) {
 	}
 }
 
-// An answer has the first holders only.
-func TestRelease_TokenOfManyHolders_EndsItsGrant(t *testing.T) {
-	s, dir := administered(t)
-	s.on("DELETE /v1/locks/nightly/holders/1042", 200, ended("web-9", 0))
+// A response lists only the first holders.
+func TestRelease_HolderNotListed_ReleasesByToken(t *testing.T) {
+	s, dir := newAdminSidecar(t)
+	s.on("DELETE /v1/locks/nightly/holders/1042", 200, forcedResponse("web-9", 0))
 	args := []string{"release", "nightly", "--token", "1042", "--reason", "stuck", "--data-dir", dir}
 	wantText(t, invokeOn(t, s, ExitOK, append(args, "--force")...).stdout, "ended 1 grant; free now")
 	invokeOn(t, s, ExitUsage, append(args, "--force=false")...)
 }
 
-func TestRelease_ForcedHolderIsProcess_NamesKill(t *testing.T) {
+func TestRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
 	for owner, how := range map[string]string{
 		"web-2:30728":              "on web-2, `kill -9 30728`, and end what it has started",
 		"db.example.org:4194304":   "on db.example.org, `kill -9 4194304`, and end what it has started",
-		"web-2:1":                  "stop it", // of a container
+		"web-2:1":                  "stop it", // PID 1 of a container
 		"web-2":                    "stop it",
 		"web-2:0815":               "stop it",
 		"http://web-2:30728":       "stop it",
@@ -93,29 +93,29 @@ func TestRelease_ForcedHolderIsProcess_NamesKill(t *testing.T) {
 		"web-2:30728; rm -rf /tmp": "stop it",
 	} {
 		want := "The job may still run: " + how + ". If it is certainly dead"
-		if got := howToStop(api.Holder{Owner: owner, Metadata: map[string]string{"job": "report"}}); got != want {
+		if got := stopAdvice(api.Holder{Owner: owner, Metadata: map[string]string{"job": "report"}}); got != want {
 			t.Errorf("%s: got %q, want %q", owner, got, want)
 		}
 	}
 }
 
-// The process of `sidelock run` ends the job. Without it, the job would go on.
-func TestRelease_ForcedHolderIsRun_NamesNoKill(t *testing.T) {
-	s, dir := administered(t)
+// The `sidelock run` process terminates the job. If it were killed, the job would keep running.
+func TestRelease_HolderIsSidelockRun_DoesNotSuggestKill(t *testing.T) {
+	s, dir := newAdminSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, strings.Replace(nightlyHeld, `"job":"report"`, `"command":"job.sh"`, 1))
-	s.on("DELETE /v1/locks/nightly/holders/42", 200, ended("web-0:30728", 8000))
+	s.on("DELETE /v1/locks/nightly/holders/42", 200, forcedResponse("web-0:30728", 8000))
 	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--reason", "stuck", "--data-dir", dir)
 	mustContain(t, out.stdout, "sidelock is ending job.sh of web-0: wait. Do not kill sidelock, or the job goes on")
-	wantNot(t, out.stdout, "kill -9")
+	mustNotContain(t, out.stdout, "kill -9")
 }
 
-// ended is the answer to a forced release.
-func ended(owner string, freeIn int) string {
+// forcedResponse returns the response to a forced release.
+func forcedResponse(owner string, freeIn int) string {
 	return fmt.Sprintf(`{"name":"nightly","state":"forced","owner":%q,"token":42,"free_in_ms":%d}`, owner, freeIn)
 }
 
-func TestAStaleTokenIsExit1AndNothingIsDone(t *testing.T) {
-	s, dir := administered(t)
+func TestRelease_StaleToken_ExitsWithOne(t *testing.T) {
+	s, dir := newAdminSidecar(t)
 	for _, token := range []string{"41", "42"} {
 		s.on("DELETE /v1/locks/nightly/holders/"+token, 412, `{"code":"stale_token","title":"Token is not current","status":412}`)
 		out := invokeOn(t, s, ExitFailed, "release", "--force", "nightly", "--token", token, "--reason", "x", "--data-dir", dir)
@@ -123,7 +123,7 @@ func TestAStaleTokenIsExit1AndNothingIsDone(t *testing.T) {
 	}
 }
 
-func TestAnAdminSocketThatCannotBeReachedIsExplained(t *testing.T) {
+func TestRelease_AdminSocketUnreachable_GivesAdvice(t *testing.T) {
 	s := newFakeSidecar(t)
 	dir := t.TempDir()
 	try := func() string {
@@ -136,11 +136,11 @@ func TestAnAdminSocketThatCannotBeReachedIsExplained(t *testing.T) {
 	mustContain(t, try(), "connection refused", "--data-dir")
 }
 
-// many is a sidecar with an admin socket and many locks: of two processes of a host, and of another
-// owner. A shared lock has more holders than a list shows, and another lock is free.
-func many(t *testing.T) (*fakeSidecar, string) {
+// newSidecarWithManyLocks returns a sidecar with an admin socket and many locks, held by two processes on one host
+// and by one other owner. One shared lock has more holders than a list shows, and one lock is free.
+func newSidecarWithManyLocks(t *testing.T) (*fakeSidecar, string) {
 	t.Helper()
-	s, dir := administered(t)
+	s, dir := newAdminSidecar(t)
 	holder := func(owner string, token int) string {
 		return fmt.Sprintf(`{"owner":%q,"token":%d,"limit":null,"held_ms":1,"expires_in_ms":9000,"metadata":{}}`, owner, token)
 	}
@@ -149,7 +149,7 @@ func many(t *testing.T) (*fakeSidecar, string) {
 		name, owner := fmt.Sprint("web.", i), fmt.Sprint("web-1:", 70+i%2)
 		locks = append(locks, fmt.Sprintf(`{"name":%q,"state":"held","holders":[%s],"holder_count":1,"queue_length":%d}`, name,
 			holder(owner, 100+i), i))
-		s.on(fmt.Sprintf("DELETE /v1/locks/%s/holders/%d", name, 100+i), 200, ended(owner, i*1000))
+		s.on(fmt.Sprintf("DELETE /v1/locks/%s/holders/%d", name, 100+i), 200, forcedResponse(owner, i*1000))
 	}
 	two := holder("report", 200) + "," + holder("web-1:70", 201)
 	locks = append(locks, `{"name":"web.shared","state":"held","holders":[`+holder("report", 200)+`],"holder_count":2}`,
@@ -161,25 +161,25 @@ func many(t *testing.T) (*fakeSidecar, string) {
 	return s, dir
 }
 
-func TestLocks_Many_AreSummedUp(t *testing.T) {
-	s, _ := many(t)
+func TestLocks_LongList_IsSummarized(t *testing.T) {
+	s, _ := newSidecarWithManyLocks(t)
 	mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "\n13 holders: 12 of web-1, 1 of report\n"+
 		"66 waiting: 11 for web.11, 10 for web.10, 9 for web.9, 8 for web.8, 7 for web.7, 21 for others\n")
 }
 
-func TestRelease_ManyBySelection_EndsTheirGrants(t *testing.T) {
-	s, dir := many(t)
+func TestRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
+	s, dir := newSidecarWithManyLocks(t)
 	selected := []string{"release", "--force", "--prefix", "web.", "--owner", "web-1", "--data-dir", dir}
 	out := invokeOn(t, s, ExitUsage, selected...)
 	mustContain(t, out.stderr, "nothing was done. This selects 13 grants:\n  web.0: held by web-1:70", "add: --reason")
-	for _, asked := range s.queries() {
+	for _, asked := range s.requests() {
 		if !strings.HasPrefix(asked, "GET ") {
 			t.Errorf("asked %s", asked)
 		}
 	}
 	out = invokeOn(t, s, ExitOK, append(selected, "--reason", "leaked")...)
-	wantText(t, out.stdout, "ended 12 grants; free when the holder releases it, in 11s at the latest") // one was gone
-	mustContain(t, strings.Join(s.queries(), "\n"), "prefix=web.", "web.3/holders/103?reason=leaked")
+	wantText(t, out.stdout, "ended 12 grants; free when the holder releases it, in 11s at the latest") // one of the 13 was already gone
+	mustContain(t, strings.Join(s.requests(), "\n"), "prefix=web.", "web.3/holders/103?reason=leaked")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "report", "--reason", "leaked", "--data-dir", dir)
 	mustContain(t, out.stderr, "0 of 1 grants were ended, then: ")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "nobody", "--reason", "leaked", "--data-dir", dir)

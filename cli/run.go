@@ -12,7 +12,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// runCommand is `sidelock run --lock NAME -- CMD…`.
+// runCommand implements `sidelock run --lock NAME -- CMD…`.
 type runCommand struct {
 	Lock     []string      `flag:"lock" required:"" placeholder:"NAME" help:"Name of the lock. Repeat it to hold several locks at once, all or none."`
 	Wait     time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
@@ -24,7 +24,7 @@ type runCommand struct {
 	Attempts int           `flag:"attempts" placeholder:"N" default:"1" help:"How often a round may run until it succeeds, on any machine."`
 	holdFlags
 
-	round round // of this start; no name: none
+	round scheduledRound // this invocation's round; the name is empty if there is none
 }
 
 const runHelp = `Hold a lock while CMD runs. CMD gets the fencing token in $FENCING_TOKEN: send
@@ -58,7 +58,7 @@ lock is free at once. Only Linux then kills CMD, and not the processes that CMD
 started.`
 
 // Run holds the lock while the command runs.
-func (r *runCommand) Run(c *call) error {
+func (r *runCommand) Run(c *invocation) error {
 	if err := r.check(c); err != nil {
 		return err
 	}
@@ -76,14 +76,14 @@ func (r *runCommand) Run(c *call) error {
 	if err != nil {
 		return err
 	}
-	defer h.messages.out.flush()
-	patience := r.patience(now)
-	h.messages.within = max(sidecarWithin, patience) // --wait 10m also waits for a sidecar that starts late
+	defer h.progress.out.flush()
+	maxWait := r.maxWait(now)
+	h.progress.sidecarTimeout = max(sidecarWaitTimeout, maxWait) // --wait 10m also waits for a sidecar that starts late
 	if !r.round.next.IsZero() {
-		h.until = r.round.waitUntil(now)
-		h.messages.waitsUntil(c.clock(now.Add(patience)))
+		h.roundDeadline = r.round.waitDeadline(now)
+		h.progress.setWaitDeadline(c.formatClock(now.Add(maxWait)))
 	}
-	r.warnOfOtherTime(h, now)
+	r.warnScheduleMismatch(h, now)
 	lock, err := h.acquire(func(ctx context.Context) (grant, error) {
 		if r.NoWait || c.isSet("wait") && r.Wait == 0 {
 			if len(r.Lock) > 1 {
@@ -91,9 +91,9 @@ func (r *runCommand) Run(c *call) error {
 			}
 			return h.client.TryLock(ctx, r.Lock[0], h.options)
 		}
-		if patience > 0 {
+		if maxWait > 0 {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeoutCause(ctx, patience, waitTimeout(patience))
+			ctx, cancel = context.WithTimeoutCause(ctx, maxWait, waitTimeoutError(maxWait))
 			defer cancel()
 		}
 		if len(r.Lock) > 1 {
@@ -102,9 +102,9 @@ func (r *runCommand) Run(c *call) error {
 		return h.client.Lock(ctx, r.Lock[0], h.options)
 	})
 	if err != nil {
-		return r.refused(h, err)
+		return r.acquireError(h, err)
 	}
-	h.messages.waitsUntil("")
+	h.progress.setWaitDeadline("")
 	v, err := h.run(lock)
 	switch {
 	case err != nil:
@@ -112,11 +112,11 @@ func (r *runCommand) Run(c *call) error {
 	case v.lost != nil:
 		return r.lostError(v, h.command.name())
 	}
-	return exitWith(v.end.code)
+	return exitWith(v.status.code)
 }
 
 // check returns an error if the flags contradict each other or are out of range.
-func (r *runCommand) check(c *call) error {
+func (r *runCommand) check(c *invocation) error {
 	for _, name := range r.Lock {
 		if err := c.checkName("lock", name); err != nil {
 			return err
@@ -124,16 +124,16 @@ func (r *runCommand) check(c *call) error {
 	}
 	for _, flag := range []string{"once-per", "round", "limit", "shared"} {
 		if len(r.Lock) > 1 && c.isSet(flag) {
-			return c.fault(flag, "is for one lock, not for several")
+			return c.flagError(flag, "is for one lock, not for several")
 		}
 	}
 	switch {
-	case len(r.Lock) > lease.MaxTogether:
-		return c.fault("lock", "is given more than %d times", lease.MaxTogether)
+	case len(r.Lock) > lease.MaxMultiLock:
+		return c.flagError("lock", "is given more than %d times", lease.MaxMultiLock)
 	case r.NoWait && c.isSet("wait"):
-		return c.fault("no-wait", "contradicts --wait")
+		return c.flagError("no-wait", "contradicts --wait")
 	case r.Shared && c.isSet("limit"):
-		return c.fault("limit", "contradicts --shared, which has no limit")
+		return c.flagError("limit", "contradicts --shared, which has no limit")
 	case c.isSet("limit"):
 		if err := checkRange(c, "limit", r.Limit, 1, lease.MaxHolders); err != nil {
 			return err
@@ -143,51 +143,51 @@ func (r *runCommand) check(c *call) error {
 		r.chooseRound(c, time.Now()),
 		checkRange(c, "wait", r.Wait, 0, lease.MaxWait),
 		r.holdFlags.check(c),
-		c.needsCommand(),
+		c.requireCommand(),
 	)
 }
 
-// waitTimeout is the cause of a context that ended after the time of --wait.
-type waitTimeout time.Duration
+// waitTimeoutError is the cause of a context that was canceled because --wait expired.
+type waitTimeoutError time.Duration
 
-func (w waitTimeout) Error() string { return "waited " + formatDuration(time.Duration(w)) }
+func (w waitTimeoutError) Error() string { return "waited " + formatDuration(time.Duration(w)) }
 
-// refused returns the error of a run that did not get the lock.
-func (r *runCommand) refused(h *hold, err error) error {
-	if by, ok := errors.AsType[*interrupted](err); ok {
-		return by.exit()
+// acquireError returns the error for a run that failed to acquire the lock.
+func (r *runCommand) acquireError(h *holdRunner, err error) error {
+	if by, ok := errors.AsType[*signalError](err); ok {
+		return by.toExitError()
 	}
 	if r.round.name != "" {
-		return r.notRun(h, err)
+		return r.skippedRoundError(h, err)
 	}
 	if !errors.Is(err, client.ErrHeld) {
 		return err
 	}
-	text := fmt.Sprintf("%s: %s", h, cmp.Or(h.heldBy(context.Background()), "held by another"))
+	text := fmt.Sprintf("%s: %s", h, cmp.Or(h.describeFirstHolder(context.Background()), "held by another"))
 	if r.Wait > 0 {
 		text += fmt.Sprintf("; waited %s", formatDuration(r.Wait))
 	}
-	return &exitError{code: ExitHeld, text: safe(text)}
+	return &exitError{code: ExitHeld, text: sanitize(text)}
 }
 
-// lostError returns the error of a run whose lock was lost. If the command was started, the guard
-// has reported the reason already.
-func (r *runCommand) lostError(v verdict, command string) error {
+// lostError returns the error for a run whose lock was lost. If the command was started, the supervisor has already
+// printed the reason.
+func (r *runCommand) lostError(v runResult, command string) error {
 	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and what it did last may be half done", strings.Join(r.Lock, ","), command,
-		v.end.describe())
+		v.status.describe())
 	if !v.started {
-		what = fmt.Sprintf("%s; it was lost before %s was started", whyLost(v.lost), command)
+		what = fmt.Sprintf("%s; it was lost before %s was started", describeLoss(v.lost), command)
 	}
 	again := "run it again when that is mended"
-	if r.round.name != "" && v.started { // the same command would find that the round was lost
+	if r.round.name != "" && v.started { // rerunning the same command would find the round lost
 		again += ", without --once-per and --round"
 	}
 	return &exitError{code: ExitLost,
 		text: fmt.Sprintf("%s. `sidelock show %s` says why; %s", what, r.Lock[0], again)}
 }
 
-// needsCommand returns an error if no command follows --.
-func (c *call) needsCommand() error {
+// requireCommand returns an error if no command follows --.
+func (c *invocation) requireCommand() error {
 	if len(c.command) == 0 || c.command[0] == "" {
 		return usageError("the command to run is missing: write it after --")
 	}

@@ -16,21 +16,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestTheCommandDiesWithTheProgram(t *testing.T) {
+func TestRun_ProgramKilled_KillsCommand(t *testing.T) {
 	t.Parallel()
-	_, p, h, _ := runNightly(t, long, long, sh("echo ready; exec sleep 1000")...)
+	_, p, h, _ := runNightly(t, longTTL, longTTL, shellArgs("echo ready; exec sleep 1000")...)
 	p.out.await(t, "ready")
 	p.signal(syscall.SIGKILL)
-	p.quiet()
+	p.awaitCommandDead()
 	select {
-	case <-h.gone:
-	case <-time.After(soon):
+	case <-h.closed:
+	case <-time.After(testTimeout):
 		t.Error("the connection lives on")
 	}
 }
 
-// asShellVar makes the test binary a shell that has the program as a job in the foreground of its
-// terminal.
+// asShellVar makes the test binary act as a shell that runs the program as a foreground job.
 const asShellVar = "CLI_TEST_AS_SHELL"
 
 func init() {
@@ -40,7 +39,7 @@ func init() {
 	}
 }
 
-// jobShell runs the program as a shell with job control does, says its number, and exits with its
+// jobShell runs the program the way a shell with job control would. It prints the program's PID and returns its exit
 // code.
 func jobShell() int {
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
@@ -56,14 +55,14 @@ func jobShell() int {
 	return cmd.ProcessState.ExitCode()
 }
 
-// onTerminal starts the program as `ssh -t` would: in a session of its own with a terminal, whose
-// other end is the result.
-func onTerminal(t *testing.T, s *fakeSidecar, args ...string) (*process, *os.File) {
+// startOnTerminal starts the program as `ssh -t` would, in its own session with a pseudoterminal. It returns the
+// master side of that terminal.
+func startOnTerminal(t *testing.T, s *fakeSidecar, args ...string) (*testProcess, *os.File) {
 	t.Helper()
-	return onTerminalWith(t, os.Environ(), s, args...)
+	return startOnTerminalWith(t, os.Environ(), s, args...)
 }
 
-func onTerminalWith(t *testing.T, env []string, s *fakeSidecar, args ...string) (*process, *os.File) {
+func startOnTerminalWith(t *testing.T, env []string, s *fakeSidecar, args ...string) (*testProcess, *os.File) {
 	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -82,9 +81,9 @@ func onTerminalWith(t *testing.T, env []string, s *fakeSidecar, args ...string) 
 	}
 	cmd := &exec.Cmd{Env: env, Stdin: tty, Stdout: tty, Stderr: tty, SysProcAttr: &syscall.SysProcAttr{Setsid: true,
 		Setctty: true}}
-	p := startWith(t, cmd, s, args...)
+	p := startSidelockWith(t, cmd, s, args...)
 	tty.Close()
-	go func() { // ends when nobody has the terminal any more
+	go func() { // exits once no process has the terminal open
 		buf := make([]byte, 4096)
 		for {
 			n, err := keyboard.Read(buf)
@@ -98,19 +97,19 @@ func onTerminalWith(t *testing.T, env []string, s *fakeSidecar, args ...string) 
 	return p, keyboard
 }
 
-func typed(t *testing.T, keyboard *os.File, keys string) {
+func typeKeys(t *testing.T, keyboard *os.File, keys string) {
 	t.Helper()
 	if _, err := keyboard.WriteString(keys); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// awaitState waits until a process is in a state of /proc: T is stopped, S asleep. A shell whose
-// child was stopped between vfork and exec waits for it in D, and is stopped as well, though it
-// never becomes T.
+// awaitState waits until a process is in the given /proc state, such as T (stopped) or S (sleeping). D also counts as
+// T: a shell whose child was stopped between vfork and exec waits in state D, and is effectively stopped without ever
+// reaching T.
 func awaitState(t *testing.T, pid int, state byte) {
 	t.Helper()
-	ticker, late := time.NewTicker(5*time.Millisecond), time.After(soon)
+	ticker, late := time.NewTicker(5*time.Millisecond), time.After(testTimeout)
 	defer ticker.Stop()
 	for {
 		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -125,21 +124,21 @@ func awaitState(t *testing.T, pid int, state byte) {
 	}
 }
 
-// heldOnTerminal starts `sidelock run` as a shell's job on a terminal, with the lock granted.
-func heldOnTerminal(t *testing.T, validFor time.Duration, command []string) (*fakeSidecar, *process, *os.File,
+// runOnTerminal starts `sidelock run` as a shell job on a terminal and grants it the lock.
+func runOnTerminal(t *testing.T, validFor time.Duration, command []string) (*fakeSidecar, *testProcess, *os.File,
 	*fakeStream) {
 	t.Helper()
 	s := newFakeSidecar(t)
-	p, keyboard := onTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s,
-		append([]string{"run", "--lock", "nightly", "--ttl", long.String()}, command...)...)
+	p, keyboard := startOnTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s,
+		append([]string{"run", "--lock", "nightly", "--ttl", longTTL.String()}, command...)...)
 	job, err := strconv.Atoi(p.out.await(t, `job (\d+)\n`)[1])
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.job = job
-	h := s.next(t)
-	h.held(17, long, validFor)
-	p.watch()
+	p.jobPID = job
+	h := s.nextStream(t)
+	h.grantLock(17, longTTL, validFor)
+	p.watchCommand()
 	return s, p, keyboard, h
 }
 
@@ -148,48 +147,48 @@ const (
 	ctrlZ = "\x1a"
 )
 
-func TestACommandThatReadsTheTerminalIsGivenIt(t *testing.T) {
+func TestRun_CommandReadsTerminal_MovesToForeground(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := heldOnTerminal(t, long, sh("read line; echo got $line; read line; echo also $line; exit 6"))
-	typed(t, keyboard, "this\n")
+	s, p, keyboard, h := runOnTerminal(t, longTTL, shellArgs("read line; echo got $line; read line; echo also $line; exit 6"))
+	typeKeys(t, keyboard, "this\n")
 	p.out.await(t, "got this\n")
-	awaitState(t, p.pid(), 'S') // it reads again
-	typed(t, keyboard, ctrlZ)
-	awaitState(t, p.number(), 'T') // both are stopped, as a shell expects of a job
-	awaitState(t, p.pid(), 'T')
+	awaitState(t, p.commandPID(), 'S') // blocked in the second read
+	typeKeys(t, keyboard, ctrlZ)
+	awaitState(t, p.programPID(), 'T') // a shell expects both processes of the job to stop
+	awaitState(t, p.commandPID(), 'T')
 	p.signal(syscall.SIGCONT)
-	awaitState(t, p.pid(), 'S')
-	typed(t, keyboard, "that\n")
+	awaitState(t, p.commandPID(), 'S')
+	typeKeys(t, keyboard, "that\n")
 	p.out.await(t, "also that\n")
-	d := s.released(t)
-	if front, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPGRP); err != nil || front != p.number() {
+	d := s.nextRelease(t)
+	if front, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPGRP); err != nil || front != p.programPID() {
 		t.Errorf("the terminal was not taken back: %d, %v", front, err)
 	}
-	if d.lease != h.lease || groupLives(p.pid()) {
+	if d.lease != h.lease || groupAlive(p.commandPID()) {
 		t.Error("released while something of the command is alive")
 	}
-	close(d.answered)
+	close(d.proceed)
 	p.wantExit(6)
 }
 
-func TestCtrlCReachesTheCommand(t *testing.T) {
+func TestRun_CtrlC_ReachesCommand(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := heldOnTerminal(t, long,
-		sh("trap 'echo trapped; exit 5' INT; echo ready; while :; do sleep 0.1; done"))
+	s, p, keyboard, h := runOnTerminal(t, longTTL,
+		shellArgs("trap 'echo trapped; exit 5' INT; echo ready; while :; do sleep 0.1; done"))
 	p.out.await(t, "ready")
-	typed(t, keyboard, ctrlC)
+	typeKeys(t, keyboard, ctrlC)
 	expectRelease(t, s, h, p)
 	p.wantExit(5)
 }
 
-func TestCtrlZStopsTheCommandToo(t *testing.T) {
+func TestRun_CtrlZ_SuspendsCommand(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := heldOnTerminal(t, long,
-		sh("echo ready; read line </dev/zero & while :; do sleep 0.1; [ -e \"$ALIVE.go\" ] && exit 8; done"))
+	s, p, keyboard, h := runOnTerminal(t, longTTL,
+		shellArgs("echo ready; read line </dev/zero & while :; do sleep 0.1; [ -e \"$ALIVE.go\" ] && exit 8; done"))
 	p.out.await(t, "ready")
-	typed(t, keyboard, ctrlZ)
-	awaitState(t, p.number(), 'T')
-	awaitState(t, p.pid(), 'T')
+	typeKeys(t, keyboard, ctrlZ)
+	awaitState(t, p.programPID(), 'T')
+	awaitState(t, p.commandPID(), 'T')
 	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -198,18 +197,18 @@ func TestCtrlZStopsTheCommandToo(t *testing.T) {
 	p.wantExit(8)
 }
 
-func TestAStoppedCommandDoesNotGoOnWithoutTheLock(t *testing.T) {
+func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 	t.Parallel()
-	// Were it to go on, it would say so at SIGTERM.
-	s, p, keyboard, h := heldOnTerminal(t, 3*time.Second,
-		append([]string{"--kill-after", "100ms"}, sh("trap 'echo went on' TERM; echo ready; while :; do sleep 0.1; done")...))
+	// If the command were resumed, it would print a line on SIGTERM.
+	s, p, keyboard, h := runOnTerminal(t, 3*time.Second,
+		append([]string{"--kill-after", "100ms"}, shellArgs("trap 'echo went on' TERM; echo ready; while :; do sleep 0.1; done")...))
 	p.out.await(t, "ready")
-	typed(t, keyboard, ctrlZ)
-	awaitState(t, p.number(), 'T')
-	awaitState(t, p.pid(), 'T')
-	<-time.After(3 * time.Second) // the lock's time is over, and nobody could notice
+	typeKeys(t, keyboard, ctrlZ)
+	awaitState(t, p.programPID(), 'T')
+	awaitState(t, p.commandPID(), 'T')
+	<-time.After(3 * time.Second) // the lock expires while both are suspended
 	p.signal(syscall.SIGCONT)
-	p.quiet()
+	p.awaitCommandDead()
 	expectRelease(t, s, h, p)
 	p.wantExit(ExitLost)
 	if strings.Contains(p.out.String(), "went on") {
@@ -217,51 +216,52 @@ func TestAStoppedCommandDoesNotGoOnWithoutTheLock(t *testing.T) {
 	}
 }
 
-// TestWhatHasLeftTheGroupIsEndedBeforeTheRelease is of a job that runs its work under timeout(1),
-// which has a process group of its own: the shell ends at SIGTERM, the work does not.
-func TestWhatHasLeftTheGroupIsEndedBeforeTheRelease(t *testing.T) {
+// The job runs its work under timeout(1), which creates its own process group. The shell exits on SIGTERM, but the
+// work ignores it.
+func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 	t.Parallel()
 	script := `timeout 1000 sh -c 'trap "" TERM; echo ready; while :; do sleep 0.1; done' & echo pid $!; wait`
-	s, p, h, deadline := runNightly(t, long, 4*time.Second, append([]string{"--kill-after", "1s"}, sh(script)...)...)
+	s, p, h, deadline := runNightly(t, longTTL, 4*time.Second, append([]string{"--kill-after", "1s"}, shellArgs(script)...)...)
 	p.out.await(t, "ready")
-	d := s.released(t)
+	d := s.nextRelease(t)
 	for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) {
-		if group, err := strconv.Atoi(m[1]); err != nil || groupLives(group) {
+		if group, err := strconv.Atoi(m[1]); err != nil || groupAlive(group) {
 			t.Errorf("released while group %d is alive, %v", group, err)
 		}
 	}
-	p.quiet()
+	p.awaitCommandDead()
 	if late := p.deadAt.Sub(deadline); d.lease != h.lease || late > 0 {
 		t.Errorf("the work lived %s longer than the lock", late)
 	}
-	close(d.answered)
+	close(d.proceed)
 	p.wantExit(ExitLost)
 }
 
-func TestWhatHasASessionOfItsOwnIsLeftAlone(t *testing.T) {
+func TestRun_ProcessInOwnSession_IsLeftAlone(t *testing.T) {
 	t.Parallel()
 	s, p, _,
-		_ := runNightly(t, long, long,
-		sh(
+		_ := runNightly(t, longTTL, longTTL,
+		shellArgs(
 			`setsid sh -c 'echo pid $$; echo away; exec sleep 1000 >/dev/null 2>&1' & while [ ! -e "$ALIVE.go" ]; do sleep 0.05; done`)...)
 	p.out.await(t, "away")
 	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	close(s.released(t).answered)
+	close(s.nextRelease(t).proceed)
 	p.wantExit(ExitOK)
-	p.loud()
+	p.wantCommandAlive()
 }
 
-// underSystemd runs the program as systemd does: with a file as socket 3, and variables that name it.
-func underSystemd(t *testing.T, s *fakeSidecar, args ...string) *process {
+// runUnderSystemd runs the program as systemd's socket activation would, with a file as descriptor 3 and the
+// variables that describe it.
+func runUnderSystemd(t *testing.T, s *fakeSidecar, args ...string) *testProcess {
 	t.Helper()
 	socket, err := os.Open(writeProgram(t, 0o600, "sent\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer socket.Close()
-	return startWith(t, &exec.Cmd{Path: "/bin/sh", ExtraFiles: []*os.File{socket}, Args: []string{"sh", "-c",
+	return startSidelockWith(t, &exec.Cmd{Path: "/bin/sh", ExtraFiles: []*os.File{socket}, Args: []string{"sh", "-c",
 		`export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_PIDFDID=7 WATCHDOG_PID=$$ WATCHDOG_USEC=30000000; exec "$@"`, "sh"}},
 		s, append([]string{"run", "--lock", "nightly", "--"}, args...)...)
 }
@@ -269,31 +269,31 @@ func underSystemd(t *testing.T, s *fakeSidecar, args ...string) *process {
 func TestRun_UnderSystemd_CommandHasSocketsAndWatchdog(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := underSystemd(t, s, "sh", "-c", `read line <&3; exec 3<>"$ALIVE"; echo pid $$
+	p := runUnderSystemd(t, s, "sh", "-c", `read line <&3; exec 3<>"$ALIVE"; echo pid $$
 		echo "$line $((LISTEN_PID - $$)) $LISTEN_FDS ${LISTEN_PIDFDID-none} $((WATCHDOG_PID - $$)) $WATCHDOG_USEC"; exec sleep 1000`)
-	s.next(t).held(17, long, long)
-	p.watch()
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
+	p.watchCommand()
 	p.out.await(t, "sent 0 1 none 0 30000000\n")
 	p.signal(syscall.SIGKILL)
-	p.quiet()
+	p.awaitCommandDead()
 }
 
-// underWatchdog runs a command whose watchdog is for `run`. The result fails the test unless that many
-// pings arrive.
-func underWatchdog(t *testing.T, s *fakeSidecar) (mustPing func(times int)) {
+// runWithWatchdog starts `run` with systemd's watchdog enabled. The returned function fails the test unless the given
+// number of pings arrive.
+func runWithWatchdog(t *testing.T, s *fakeSidecar) (mustPing func(times int)) {
 	t.Helper()
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: t.TempDir() + "/s", Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { systemd.Close() })
-	startWith(t, &exec.Cmd{Env: append(os.Environ(), "NOTIFY_SOCKET="+systemd.LocalAddr().String(), "WATCHDOG_USEC=100000")},
+	startSidelockWith(t, &exec.Cmd{Env: append(os.Environ(), "NOTIFY_SOCKET="+systemd.LocalAddr().String(), "WATCHDOG_USEC=100000")},
 		s, "run", "--lock", "nightly", "--", "true")
 	return func(times int) {
 		t.Helper()
 		for range times {
 			got := make([]byte, 100)
-			_ = systemd.SetReadDeadline(time.Now().Add(soon))
+			_ = systemd.SetReadDeadline(time.Now().Add(testTimeout))
 			if n, err := systemd.Read(got); err != nil || string(got[:n]) != "WATCHDOG=1" {
 				t.Fatalf("%q, %v", got[:n], err)
 			}
@@ -301,49 +301,48 @@ func underWatchdog(t *testing.T, s *fakeSidecar) (mustPing func(times int)) {
 	}
 }
 
-// A watchdog would end a candidate that stands by again, because no command sends the pings.
+// No command sends pings during a wait, so the watchdog would otherwise kill a waiter or a standby candidate.
 func TestRun_WaitingUnderSystemd_SendsPings(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	mustPing := underWatchdog(t, s)
-	s.next(t)
+	mustPing := runWithWatchdog(t, s)
+	s.nextStream(t)
 	mustPing(3)
 }
 
-// The sidecar may be slow to answer a release.
+// The sidecar may be slow to respond to a release.
 func TestRun_ReleasingUnderSystemd_SendsPings(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	mustPing := underWatchdog(t, s)
-	s.next(t).held(17, long, long)
-	s.released(t) // not answered
-	mustPing(20)  // more than were sent before
+	mustPing := runWithWatchdog(t, s)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
+	s.nextRelease(t) // never gets a response
+	mustPing(20)     // more than could have been sent before the release
 }
 
-func TestChildrenFromBeforeAreNotTheCommands(t *testing.T) {
+func TestRun_PreexistingChild_IsLeftAlone(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c",
 		`(exec 3<>"$ALIVE"; exec timeout 1000 sleep 1000 >/dev/null 2>&1) & echo pid $!; exec "$@"`, "sh"}}
-	p := startWith(t, shell, s, "run", "--lock", "nightly", "--", "sh", "-c", "exit 3")
-	h := s.next(t)
-	h.held(17, long, long)
-	p.watch()
-	close(s.released(t).answered)
+	p := startSidelockWith(t, shell, s, "run", "--lock", "nightly", "--", "sh", "-c", "exit 3")
+	h := s.nextStream(t)
+	h.grantLock(17, longTTL, longTTL)
+	p.watchCommand()
+	close(s.nextRelease(t).proceed)
 	p.wantExit(3)
-	p.loud()
+	p.wantCommandAlive()
 }
 
-// TestRun_HelpersOrphan_IsLeftAlone has a helper, which an entry point has started before the
-// program, leave a process behind.
-func TestRun_HelpersOrphan_IsLeftAlone(t *testing.T) {
+// A container's entry point starts a helper before sidelock, and the helper leaves an orphan behind.
+func TestRun_UnrelatedOrphan_IsLeftAlone(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	helper := `exec 3<>"$ALIVE"; until [ -e "$ALIVE.go" ]; do sleep 0.05; done; (timeout 1000 sleep 1000 >/dev/null 2>&1 & echo pid $!); echo left`
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c", "(" + helper + `) & exec "$@"`, "sh"}}
-	p := startWith(t, shell, s, "run", "--lock", "nightly", "--", "sh", "-c",
+	p := startSidelockWith(t, shell, s, "run", "--lock", "nightly", "--", "sh", "-c",
 		`echo ready; until [ -e "$ALIVE.end" ]; do sleep 0.05; done; exit 3`)
-	s.next(t).held(17, long, long)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")
 	for _, next := range []struct{ file, then string }{{".go", "left"}, {".end", ""}} {
 		if err := os.WriteFile(p.fifo+next.file, nil, 0o600); err != nil {
@@ -351,53 +350,52 @@ func TestRun_HelpersOrphan_IsLeftAlone(t *testing.T) {
 		}
 		p.out.await(t, next.then)
 	}
-	p.watch()
-	close(s.released(t).answered)
+	p.watchCommand()
+	close(s.nextRelease(t).proceed)
 	p.wantExit(3)
-	p.loud()
+	p.wantCommandAlive()
 }
 
-// TestCtrlZWhereNobodyWouldResumeStopsNothing is of `ssh -t host sidelock run …`: there is no shell
-// that would have it go on.
-func TestCtrlZWhereNobodyWouldResumeStopsNothing(t *testing.T) {
+// Under `ssh -t host sidelock run …`, there is no shell that could resume the job.
+func TestRun_CtrlZWithoutShell_Resumes(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p, keyboard := onTerminal(t, s, append([]string{"run", "--lock", "nightly", "--ttl", long.String()},
-		sh(`trap 'echo went on' CONT; echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...)...)
-	s.next(t).held(17, long, long)
+	p, keyboard := startOnTerminal(t, s, append([]string{"run", "--lock", "nightly", "--ttl", longTTL.String()},
+		shellArgs(`trap 'echo went on' CONT; echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...)...)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")
-	typed(t, keyboard, ctrlZ)
+	typeKeys(t, keyboard, ctrlZ)
 	p.out.await(t, "went on")
 	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	close(s.released(t).answered)
+	close(s.nextRelease(t).proceed)
 	p.wantExit(8)
 }
 
-// TestAMessageDoesNotStopTheProgram is of a terminal that stops whoever writes to it from the
-// background, while the command has it.
-func TestAMessageDoesNotStopTheProgram(t *testing.T) {
+// With stty tostop, the terminal stops any background process that writes to it. Sidelock is in the background while
+// the command owns the terminal.
+func TestRun_MessageWithTostop_DoesNotSuspend(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := heldOnTerminal(t, long,
-		sh(`stty tostop; echo ready; read line; grep SigIgn /proc/self/status; exit 6`))
+	s, p, keyboard, h := runOnTerminal(t, longTTL,
+		shellArgs(`stty tostop; echo ready; read line; grep SigIgn /proc/self/status; exit 6`))
 	p.out.await(t, "ready")
-	awaitFront(t, keyboard, p.pid())
-	h.say(`{"event":"jeopardy","valid_for_ms":18000,"reason":"no_quorum"}`)
+	awaitForeground(t, keyboard, p.commandPID())
+	h.send(`{"event":"jeopardy","valid_for_ms":18000,"reason":"no_quorum"}`)
 	p.out.await(t, "is in jeopardy")
-	typed(t, keyboard, "go on\n")
+	typeKeys(t, keyboard, "go on\n")
 	ignored, err := strconv.ParseUint(p.out.await(t, `SigIgn:\s*([0-9a-f]+)`)[1], 16, 64)
 	if err != nil || ignored>>(syscall.SIGTTOU-1)&1 != 0 {
 		t.Errorf("the command ignores %x, %v", ignored, err)
 	}
-	close(s.released(t).answered)
+	close(s.nextRelease(t).proceed)
 	p.wantExit(6)
 }
 
-// awaitFront waits until a group has the terminal.
-func awaitFront(t *testing.T, keyboard *os.File, group int) {
+// awaitForeground waits until group is the terminal's foreground process group.
+func awaitForeground(t *testing.T, keyboard *os.File, group int) {
 	t.Helper()
-	ticker, late := time.NewTicker(5*time.Millisecond), time.After(soon)
+	ticker, late := time.NewTicker(5*time.Millisecond), time.After(testTimeout)
 	defer ticker.Stop()
 	for {
 		if front, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPGRP); err == nil && front == group {
@@ -411,7 +409,7 @@ func awaitFront(t *testing.T, keyboard *os.File, group int) {
 	}
 }
 
-func TestZombiesAreNotAlive(t *testing.T) {
+func TestProcessGroup_OnlyZombies_IsNotAlive(t *testing.T) {
 	t.Parallel()
 	first := exec.Command("sleep", "1000")
 	first.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -427,15 +425,15 @@ func TestZombiesAreNotAlive(t *testing.T) {
 	if err := first.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	awaitState(t, group, 'Z') // nobody has waited for it
-	if !groupLives(group) {
+	awaitState(t, group, 'Z') // not reaped yet
+	if !groupAlive(group) {
 		t.Error("its other process is alive")
 	}
 	if err := second.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	awaitState(t, second.Process.Pid, 'Z')
-	if groupLives(group) {
+	if groupAlive(group) {
 		t.Error("two zombies are taken to be alive")
 	}
 	_ = first.Wait()

@@ -8,61 +8,60 @@ import (
 	"time"
 )
 
-// schedule has the times of a job, as the five fields of its line in a crontab give them. A bit is set
-// for each value that a field allows.
+// cronSchedule is a parsed five-field crontab schedule. Each field is a bit set of the values that it allows.
 //
-// Its times are what a clock on the wall shows, stored as UTC. So no change of the clock disturbs the
-// search for the next and the last one.
-type schedule struct {
+// Its methods work on wall-clock times represented as UTC, so that clock changes such as daylight saving time do not
+// disturb the search for the next or previous match.
+type cronSchedule struct {
 	minute, hour, day, month, weekday uint64
-	anyDay                            bool // a day of the month or of the week is enough
+	eitherDay                         bool // matching either the day of the month or the weekday suffices
 }
 
-// The schedules that anacron and systemd have names for.
-var nicknames = map[string]string{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *",
+// scheduleAliases holds the schedules that anacron and systemd have names for.
+var scheduleAliases = map[string]string{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *",
 	"@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *"}
 
 const everyHour = 1<<24 - 1
 
-// fieldRules are the rules for the fields of a crontab, in their order.
-var fieldRules = []struct {
+// cronFields describes the fields of a crontab entry, in order.
+var cronFields = []struct {
 	least, most int
-	names       []string // of the values from 0 on
+	names       []string // names of the values, starting at 0
 }{{0, 59, nil}, {0, 23, nil}, {1, 31, nil},
 	{1, 12, strings.Split(" jan feb mar apr may jun jul aug sep oct nov dec", " ")},
 	{0, 7, strings.Split("sun mon tue wed thu fri sat", " ")}}
 
-// parseSchedule reads the five fields of a crontab, by the rules of Debian's cron, or a nickname.
-func parseSchedule(text string) (s schedule, err error) {
-	if fields, known := nicknames[text]; known {
+// parseSchedule parses an alias or the five fields of a crontab entry, following the rules of Debian's cron.
+func parseSchedule(text string) (s cronSchedule, err error) {
+	if fields, known := scheduleAliases[text]; known {
 		text = fields
 	}
 	fields := strings.Fields(strings.ToLower(text))
-	if len(fields) != len(fieldRules) {
+	if len(fields) != len(cronFields) {
 		return s, fmt.Errorf("%q has not the five fields of a line in a crontab", text)
 	}
 	for i, set := range []*uint64{&s.minute, &s.hour, &s.day, &s.month, &s.weekday} {
-		if *set, err = parseField(fields[i], i); err != nil {
+		if *set, err = parseCronField(fields[i], i); err != nil {
 			return s, err
 		}
 	}
 	s.weekday |= s.weekday >> 7 & 1 // 7 is Sunday too
-	s.anyDay = fields[2][0] != '*' && fields[4][0] != '*'
-	if s.from(time.Unix(0, 0).UTC(), time.Minute).IsZero() {
+	s.eitherDay = fields[2][0] != '*' && fields[4][0] != '*'
+	if s.nearestMatch(time.Unix(0, 0).UTC(), time.Minute).IsZero() {
 		return s, fmt.Errorf("%q never comes", text)
 	}
 	return s, nil
 }
 
-// parseField reads values, ranges and steps, with commas between them.
-func parseField(text string, field int) (set uint64, err error) {
-	rule := &fieldRules[field]
+// parseCronField parses a comma-separated list of values, ranges and steps.
+func parseCronField(text string, field int) (set uint64, err error) {
+	rule := &cronFields[field]
 	value := func(v string) int {
-		n, wrong := strconv.Atoi(v)
+		n, parseErr := strconv.Atoi(v)
 		if i := slices.Index(rule.names, v); i >= 0 && v != "" {
-			n, wrong = i, nil
+			n, parseErr = i, nil
 		}
-		if wrong != nil || n < rule.least || n > rule.most {
+		if parseErr != nil || n < rule.least || n > rule.most {
 			err = fmt.Errorf("%q is not a value from %d to %d, as field %d of a crontab has", v, rule.least, rule.most, field+1)
 		}
 		return n
@@ -79,7 +78,7 @@ func parseField(text string, field int) (set uint64, err error) {
 		}
 		if stepped {
 			step, _ = strconv.Atoi(by)
-			step = min(step, rule.most+1) // no overflow below
+			step = min(step, rule.most+1) // prevents overflow below
 		}
 		if err == nil && (first > last || step < 1 || stepped && !ranged && values != "*") {
 			err = fmt.Errorf("%q is neither a range nor a step of a crontab, such as 1-5 or */10", part)
@@ -94,22 +93,22 @@ func parseField(text string, field int) (set uint64, err error) {
 	return set, nil
 }
 
-func allows(set uint64, value int) bool { return set>>value&1 == 1 }
+func hasBit(set uint64, value int) bool { return set>>value&1 == 1 }
 
-func (s *schedule) onDay(t time.Time) bool {
-	day, weekday := allows(s.day, t.Day()), allows(s.weekday, int(t.Weekday()))
-	return allows(s.month, int(t.Month())) && (day && weekday || s.anyDay && (day || weekday))
+func (s *cronSchedule) matchesDay(t time.Time) bool {
+	day, weekday := hasBit(s.day, t.Day()), hasBit(s.weekday, int(t.Weekday()))
+	return hasBit(s.month, int(t.Month())) && (day && weekday || s.eitherDay && (day || weekday))
 }
 
-// from returns the nearest time from t on, in steps of a minute forward or back; the zero time if there is
-// none within 40 years.
-func (s *schedule) from(t time.Time, step time.Duration) time.Time {
+// nearestMatch returns the first matching time, starting at t and moving by step, which is one minute forward or
+// backward. It returns the zero time if there is no match within 40 years.
+func (s *cronSchedule) nearestMatch(t time.Time, step time.Duration) time.Time {
 	t = t.Truncate(time.Minute)
-	for range 40*366 + 2*24*60 { // a day that is not of the schedule takes one step
+	for range 40*366 + 2*24*60 { // a day that does not match is skipped in one step
 		switch midnight := t.Truncate(24 * time.Hour); {
-		case s.onDay(t) && allows(s.hour, t.Hour()) && allows(s.minute, t.Minute()):
+		case s.matchesDay(t) && hasBit(s.hour, t.Hour()) && hasBit(s.minute, t.Minute()):
 			return t
-		case s.onDay(t):
+		case s.matchesDay(t):
 		case step < 0:
 			t = midnight
 		default:
@@ -120,78 +119,81 @@ func (s *schedule) from(t time.Time, step time.Duration) time.Time {
 	return time.Time{}
 }
 
-// wall returns what a clock on the wall shows, as a time in UTC.
-func wall(t time.Time) time.Time {
+// wallClock returns the wall-clock reading of t, represented as a time in UTC.
+func wallClock(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return t.UTC().Add(time.Duration(offset) * time.Second)
 }
 
-// onClock returns when the clocks of a zone first show a time, or when they skip it. It is the reverse of
-// wall.
-func onClock(t time.Time, zone *time.Location) time.Time {
+// fromWallClock is the inverse of wallClock. It returns the instant at which clocks in zone first show t, or at which
+// they skip over it.
+func fromWallClock(t time.Time, zone *time.Location) time.Time {
 	at := time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), 0, 0, zone)
 	since, until := at.ZoneBounds()
-	switch shown := wall(at); {
+	switch shown := wallClock(at); {
 	case shown.Before(t):
 		return until
 	case shown.After(t):
 		return since
-	case !since.IsZero(): // they may have shown it before they were set back
-		if first := at.Add(wall(since).Sub(wall(since.Add(-time.Second))) - time.Second); first.Before(since) {
+	case !since.IsZero(): // t may also have occurred before the clocks were set back
+		if first := at.Add(wallClock(since).Sub(wallClock(since.Add(-time.Second))) - time.Second); first.Before(since) {
 			return first
 		}
 	}
 	return at
 }
 
-// round is the run of a regular job that a start belongs to.
-type round struct {
+// scheduledRound identifies the occurrence of a periodic job that an invocation belongs to.
+type scheduledRound struct {
 	name   string
-	next   time.Time     // when the next one is due; zero: not known
-	length time.Duration // from one to the next
+	next   time.Time     // when the next round is due; zero if unknown
+	length time.Duration // time from this round to the next
 }
 
-// earlyStart is how long before its time a start counts for it: the clock may be set back just then.
-const earlyStart = 2 * time.Second
+// earlyStartTolerance is how early an invocation may start and still count for a scheduled time, in case the clock is
+// set back at just that moment.
+const earlyStartTolerance = 2 * time.Second
 
-// onOneDay is the longest time between two runs on one day of a job that runs in every hour.
-const onOneDay = 2 * time.Hour
+// maxSameDayGap is the longest gap between two runs on the same day of a job that runs every hour.
+const maxSameDayGap = 2 * time.Hour
 
-// at returns the round of a start. It is the latest time of the schedule, by the clock and the time zone
-// of this machine. Times that summer time skips have come when it begins, and those that are repeated
-// when it ends come once.
+// roundAt returns the round of an invocation that starts at now, which is the most recent scheduled time in this
+// machine's time zone. A time that daylight saving time skips counts as reached at the transition, and a time that it
+// repeats counts only once.
 //
-// Machines in different time zones agree on the name for a daily job, because it is the time on the
-// wall, and for a job that runs in each hour, because that is in UTC.
-func (s *schedule) at(now time.Time) round {
-	now = now.Add(earlyStart)
-	shown := wall(now)
+// Machines in different time zones agree on the round's name: a daily job is named by its wall-clock time, and a job
+// that runs every hour by its time in UTC.
+func (s *cronSchedule) roundAt(now time.Time) scheduledRound {
+	now = now.Add(earlyStartTolerance)
+	shown := wallClock(now)
 	if s.hour == everyHour {
-		last, next := s.from(shown, -time.Minute), s.from(shown.Add(time.Minute), time.Minute)
-		began, due := now.Add(last.Sub(shown)), now.Add(next.Sub(shown))
-		if shown.Sub(last) > onOneDay { // the clock may have been changed since
-			began = onClock(last, now.Location())
+		last, next := s.nearestMatch(shown, -time.Minute), s.nearestMatch(shown.Add(time.Minute), time.Minute)
+		start, due := now.Add(last.Sub(shown)), now.Add(next.Sub(shown))
+		if shown.Sub(last) > maxSameDayGap { // the UTC offset may have changed since then
+			start = fromWallClock(last, now.Location())
 		}
-		if next.Sub(shown) > onOneDay {
-			due = onClock(next, now.Location())
+		if next.Sub(shown) > maxSameDayGap {
+			due = fromWallClock(next, now.Location())
 		}
-		return round{began.UTC().Format("2006-01-02T15:04Z"), due, next.Sub(last)}
+		return scheduledRound{start.UTC().Format("2006-01-02T15:04Z"), due, next.Sub(last)}
 	}
 	if since, _ := now.ZoneBounds(); !since.IsZero() {
-		if before := wall(since.Add(-time.Second)); before.After(shown) {
+		if before := wallClock(since.Add(-time.Second)); before.After(shown) {
 			shown = before // the clock was set back
 		}
 	}
-	last, next := s.from(shown, -time.Minute), s.from(shown.Add(time.Minute), time.Minute)
-	return round{last.Format("2006-01-02T15:04"), onClock(next, now.Location()), next.Sub(last)}
+	last, next := s.nearestMatch(shown, -time.Minute), s.nearestMatch(shown.Add(time.Minute), time.Minute)
+	return scheduledRound{last.Format("2006-01-02T15:04"), fromWallClock(next, now.Location()), next.Sub(last)}
 }
 
-// waitUntil returns when a start gives up: shortly before the next round, because systemd leaves a timer
-// out while its service is active.
-func (r *round) waitUntil(now time.Time) time.Time {
+// waitDeadline returns when an invocation stops waiting. That is shortly before the next round, because systemd skips
+// a timer while its service is still active.
+func (r *scheduledRound) waitDeadline(now time.Time) time.Time {
 	return r.next.Add(-min(time.Minute, r.length/10, r.next.Sub(now)/2))
 }
 
-// misplaced reports whether a start comes so shortly before the next round that the line has probably
-// another time than --once-per.
-func (r *round) misplaced(now time.Time) bool { return r.next.Sub(now) < min(r.length/10, time.Hour) }
+// startsSuspiciouslyLate reports whether now is so close to the next round that the crontab entry probably has a
+// different schedule than --once-per.
+func (r *scheduledRound) startsSuspiciouslyLate(now time.Time) bool {
+	return r.next.Sub(now) < min(r.length/10, time.Hour)
+}

@@ -7,7 +7,7 @@ import (
 	_ "time/tzdata" // of zones that change their clocks
 )
 
-func inZone(t *testing.T, zone, text string) time.Time {
+func parseInZone(t *testing.T, zone, text string) time.Time {
 	t.Helper()
 	location, err := time.LoadLocation(zone)
 	if err != nil {
@@ -20,11 +20,11 @@ func inZone(t *testing.T, zone, text string) time.Time {
 	return at.In(location)
 }
 
-func TestSchedule_EachStart_HasItsRound(t *testing.T) {
+func TestSchedule_MapsStartTimeToRound(t *testing.T) {
 	const berlin = "Europe/Berlin"
 	for _, c := range []struct{ line, zone, now, name, next string }{
 		{"0 3 * * *", berlin, "2026-12-22T03:00:01+01:00", "2026-12-22T03:00", "2026-12-23T03:00:00+01:00"},
-		{"0 3 * * *", berlin, "2026-12-22T02:59:59+01:00", "2026-12-22T03:00", "2026-12-23T03:00:00+01:00"}, // set back just then
+		{"0 3 * * *", berlin, "2026-12-22T02:59:59+01:00", "2026-12-22T03:00", "2026-12-23T03:00:00+01:00"}, // the clock was just set back
 		{"0 3 * * *", berlin, "2026-12-22T02:59:00+01:00", "2026-12-21T03:00", "2026-12-22T03:00:00+01:00"},
 		{"0 3 * * *", berlin, "2026-12-22T20:10:00+01:00", "2026-12-22T03:00", "2026-12-23T03:00:00+01:00"}, // the machine was off
 		{"59 23 * * *", berlin, "2026-12-23T00:40:00+01:00", "2026-12-22T23:59", "2026-12-23T23:59:00+01:00"},
@@ -36,17 +36,17 @@ func TestSchedule_EachStart_HasItsRound(t *testing.T) {
 		{"0 3 */2 * 1", berlin, "2026-12-20T12:00:00+01:00", "2026-12-07T03:00", "2026-12-21T03:00:00+01:00"},  // Mondays with an odd date
 		{"0 0 */9223372036854775807 * *", berlin, "2026-12-22T12:00:00+01:00", "2026-12-01T00:00", "2027-01-01T00:00:00+01:00"},
 		{"@daily", "Asia/Kolkata", "2026-12-22T12:10:00+05:30", "2026-12-22T00:00", "2026-12-23T00:00:00+05:30"},
-		// Summer time begins: cron runs the job of 02:30 at 03:00.
+		// When daylight saving time starts, cron runs the 02:30 job at 03:00.
 		{"30 2 * * *", berlin, "2026-03-29T03:00:02+02:00", "2026-03-29T02:30", "2026-03-30T02:30:00+02:00"},
 		{"30 2 * * *", berlin, "2026-03-29T01:45:00+01:00", "2026-03-28T02:30", "2026-03-29T03:00:00+02:00"},
 		{"30 2 * * *", "America/New_York", "2026-03-08T01:45:00-05:00", "2026-03-07T02:30", "2026-03-08T03:00:00-04:00"},
-		// It ends: 02:30 comes twice, and counts once.
+		// When it ends, 02:30 occurs twice but counts once.
 		{"30 2 * * *", berlin, "2026-10-25T01:00:00+02:00", "2026-10-24T02:30", "2026-10-25T02:30:00+02:00"},
 		{"30 2 * * *", berlin, "2026-10-25T02:30:01+02:00", "2026-10-25T02:30", "2026-10-26T02:30:00+01:00"},
 		{"30 2 * * *", berlin, "2026-10-25T02:10:00+01:00", "2026-10-25T02:30", "2026-10-26T02:30:00+01:00"},
 		{"30 2 * * *", berlin, "2026-10-25T02:31:00+01:00", "2026-10-25T02:30", "2026-10-26T02:30:00+01:00"},
 		{"30 2 * * *", berlin, "2026-10-25T02:59:59+02:00", "2026-10-25T02:30", "2026-10-26T02:30:00+01:00"},
-		// A job of each hour runs in both.
+		// An hourly job runs in both of the repeated hours.
 		{"0 * * * *", berlin, "2026-10-25T02:00:01+02:00", "2026-10-25T00:00Z", "2026-10-25T02:00:00+01:00"},
 		{"0 * * * *", berlin, "2026-10-25T02:00:01+01:00", "2026-10-25T01:00Z", "2026-10-25T03:00:00+01:00"},
 		{"0 * * * 1-5", berlin, "2026-10-25T12:00:00+01:00", "2026-10-23T21:00Z", "2026-10-26T00:00:00+01:00"}, // on Sunday
@@ -58,15 +58,16 @@ func TestSchedule_EachStart_HasItsRound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		now := inZone(t, c.zone, c.now)
-		if got := s.at(now); got.name != c.name || !got.next.Equal(inZone(t, c.zone, c.next)) {
+		now := parseInZone(t, c.zone, c.now)
+		if got := s.roundAt(now); got.name != c.name || !got.next.Equal(parseInZone(t, c.zone, c.next)) {
 			t.Errorf("%q at %s: round %s, next at %s; want %s, %s", c.line, c.now, got.name, got.next, c.name, c.next)
 		}
 	}
 }
 
-// TestSchedule_AnyTime_IsThatOfEachMinute compares the way over whole days with the slow one.
-func TestSchedule_AnyTime_IsThatOfEachMinute(t *testing.T) {
+// TestSchedule_NearestMatch_AgreesWithLinearSearch compares the search that skips whole days with one that checks
+// every minute.
+func TestSchedule_NearestMatch_AgreesWithLinearSearch(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		s, err := parseSchedule([]string{"30 2 * * *", "59 23 * * *", "0 0 * * *", "15 0 * * 0", "0 3 1 * *", "*/7 1-5 * * 1-5"}[r.IntN(6)])
@@ -76,17 +77,17 @@ func TestSchedule_AnyTime_IsThatOfEachMinute(t *testing.T) {
 		now := time.Date(2026, 1, 1, 0, r.IntN(365*24*60), 0, 0, time.UTC)
 		for _, step := range []time.Duration{time.Minute, -time.Minute} {
 			want := now
-			for !s.onDay(want) || !allows(s.hour, want.Hour()) || !allows(s.minute, want.Minute()) {
+			for !s.matchesDay(want) || !hasBit(s.hour, want.Hour()) || !hasBit(s.minute, want.Minute()) {
 				want = want.Add(step)
 			}
-			if got := s.from(now, step); !got.Equal(want) {
+			if got := s.nearestMatch(now, step); !got.Equal(want) {
 				t.Fatalf("%+v from %s by %s: %s, want %s", s, now, step, got, want)
 			}
 		}
 	}
 }
 
-func TestSchedule_WrongFields_AreRefused(t *testing.T) {
+func TestSchedule_InvalidFields_AreRejected(t *testing.T) {
 	for _, text := range []string{"", "24h", "@reboot", "0 3 * *", "0 0 3 * * *", "60 3 * * *", "0 3 0 * *", "0 3 * * mo", "0 3 * * ,",
 		"0 5-3 * * *", "0 */0 * * *", "0 0 30 2 *", "5/2 * * * *", "-1 * * * *", "1--2 * * * *", "0 3 * * 8", "0 3 * 0 *"} {
 		if s, err := parseSchedule(text); err == nil {
@@ -95,7 +96,7 @@ func TestSchedule_WrongFields_AreRefused(t *testing.T) {
 	}
 }
 
-func TestRound_StartBeforeNext_EndsItsWaitInTime(t *testing.T) {
+func TestRound_WaitDeadline_PrecedesNextRound(t *testing.T) {
 	daily, err := parseSchedule("0 3 * * *")
 	if err != nil {
 		t.Fatal(err)
@@ -106,19 +107,19 @@ func TestRound_StartBeforeNext_EndsItsWaitInTime(t *testing.T) {
 	}{
 		"2026-12-22T03:00:01Z": {"2026-12-23T02:59:00Z", false},
 		"2026-12-22T20:00:00Z": {"2026-12-23T02:59:00Z", false},
-		"2026-12-22T02:30:00Z": {"2026-12-22T02:59:00Z", true}, // as in a line with half past two
+		"2026-12-22T02:30:00Z": {"2026-12-22T02:59:00Z", true}, // as if the crontab entry were for 02:30
 		"2026-12-22T02:59:50Z": {"2026-12-22T02:59:55Z", true},
 	} {
-		now := inZone(t, "UTC", start)
-		r := daily.at(now)
-		if got := r.waitUntil(now); !got.Equal(inZone(t, "UTC", want.until)) || r.misplaced(now) != want.misplaced {
-			t.Errorf("%s: waits until %s, seems misplaced: %v", start, got, r.misplaced(now))
+		now := parseInZone(t, "UTC", start)
+		r := daily.roundAt(now)
+		if got := r.waitDeadline(now); !got.Equal(parseInZone(t, "UTC", want.until)) || r.startsSuspiciouslyLate(now) != want.misplaced {
+			t.Errorf("%s: waits until %s, seems misplaced: %v", start, got, r.startsSuspiciouslyLate(now))
 		}
 	}
 }
 
-// A start waits until the next round, so the name must change just then, also when clocks are changed.
-func TestSchedule_NextTime_BeginsTheNextRound(t *testing.T) {
+// An invocation waits until the next round, so the name must change at exactly that time, even across clock changes.
+func TestSchedule_RoundNameChangesAtNextTime(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for _, zone := range []string{"Europe/Berlin", "America/New_York", "America/Havana", "Australia/Lord_Howe", "Asia/Kolkata"} {
 		location, err := time.LoadLocation(zone)
@@ -135,9 +136,9 @@ func TestSchedule_NextTime_BeginsTheNextRound(t *testing.T) {
 				if _, changed := now.ZoneBounds(); !changed.IsZero() && r.IntN(2) == 0 {
 					now = changed.Add(time.Duration(r.IntN(6*3600)-3*3600) * time.Second)
 				}
-				here := s.at(now)
-				if here.next.Sub(now) <= earlyStart || s.at(here.next).name == here.name || s.at(here.next.Add(-earlyStart-time.Second)).name != here.name {
-					t.Errorf("%q at %s: round %s until %s, then %s", line, now, here.name, here.next, s.at(here.next).name)
+				here := s.roundAt(now)
+				if here.next.Sub(now) <= earlyStartTolerance || s.roundAt(here.next).name == here.name || s.roundAt(here.next.Add(-earlyStartTolerance-time.Second)).name != here.name {
+					t.Errorf("%q at %s: round %s until %s, then %s", line, now, here.name, here.next, s.roundAt(here.next).name)
 					break
 				}
 			}

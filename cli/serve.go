@@ -15,10 +15,10 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// serveCommand is `sidelock serve`.
+// serveCommand implements `sidelock serve`.
 type serveCommand struct {
 	config.Serve `env:""`
-	noRoute      error // why there is no PeerAdvertise yet
+	routeErr     error // why PeerAdvertise could not be derived yet
 }
 
 const serveHelp = `Run a sidecar: one beside each copy of the application. Without flags, it shares
@@ -37,8 +37,8 @@ All have the same peer.secret, which is made once:
 
 To try a group on one machine, run "sidelock dev".`
 
-// Run checks the configuration as a whole and serves until a signal.
-func (s *serveCommand) Run(c *call) error {
+// Run validates the configuration and serves until it receives a signal.
+func (s *serveCommand) Run(c *invocation) error {
 	if err := s.check(c); err != nil {
 		return err
 	}
@@ -52,85 +52,86 @@ func (s *serveCommand) Run(c *call) error {
 	for _, w := range s.Warnings {
 		log.Warn(w)
 	}
-	closeAudit, err := s.openAudit(c, log)
+	closeAudit, err := s.openAuditLog(c, log)
 	if err != nil {
 		return err
 	}
 	defer closeAudit()
-	// SIGPIPE comes from a log whose reader has gone. SIGHUP asks daemons to read their files again,
-	// which a sidecar does by itself. Only if there is a terminal, SIGHUP means that it was closed.
+	// SIGPIPE is raised when the log's reader has exited. SIGHUP conventionally asks a daemon to reload its files,
+	// which a sidecar does automatically. Only when there is a terminal does SIGHUP mean that the terminal was
+	// closed.
 	ignored := make(chan os.Signal, 1)
 	signal.Notify(ignored, syscall.SIGHUP, syscall.SIGPIPE)
 	defer signal.Stop(ignored)
 	attached := context.Background()
-	if c.host.terminal(c.stderr) {
+	if c.host.isTerminal(c.stderr) {
 		var stop func()
 		attached, stop = signal.NotifyContext(attached, syscall.SIGHUP)
 		defer stop()
 	}
-	ctx, release := untilSignal(attached, c.signals, func() {
+	ctx, stopWatching := withSignalCancel(attached, c.signals, func() {
 		log.Warn("ending at once, without draining, because of a second signal")
 		closeAudit()
 		lines.flush()
 		c.exit(ExitFailed)
 	})
-	defer release()
+	defer stopWatching()
 	if !s.awaitNetwork(ctx, c.host, log) {
 		return nil
 	}
 	err = c.app.Serve(ctx, s.Serve, log)
-	if err != nil && s.LogFormat == LogJSON { // programs that parse the log find the reason there
+	if err != nil && s.LogFormat == LogJSON { // so that log parsers see the reason
 		log.Error("the sidecar has ended", "err", err)
 		return exitWith(ExitFailed)
 	}
 	return err
 }
 
-// networkEvery is the interval between checks for a network.
-const networkEvery = time.Second
+// networkPollInterval is the interval between checks while waiting for the network.
+const networkPollInterval = time.Second
 
-// awaitNetwork waits until this machine has the addresses of the configuration. It returns false if ctx
-// ends first. The network may come up late at boot, and systemd stops restarting a unit that fails too
-// often.
-func (s *serveCommand) awaitNetwork(ctx context.Context, h host, log *slog.Logger) bool {
-	reason := s.missingAddress(h)
+// awaitNetwork waits until the configured addresses are assigned to this machine, and returns false if ctx is done
+// first. It waits rather than fails because the network may come up late during boot, and systemd stops restarting a
+// unit that fails too often.
+func (s *serveCommand) awaitNetwork(ctx context.Context, h hostEnv, log *slog.Logger) bool {
+	reason := s.checkNetwork(h)
 	if reason == nil {
 		return true
 	}
 	log.Warn("waiting for the network", "reason", reason)
-	_ = systemd.Notify("STATUS=waiting for the network: " + reason.Error()) // the log has it too
-	repeat(ctx, networkEvery, func() bool {
-		reason = s.missingAddress(h)
+	_ = systemd.Notify("STATUS=waiting for the network: " + reason.Error()) // also logged above
+	pollUntil(ctx, networkPollInterval, func() bool {
+		reason = s.checkNetwork(h)
 		return reason == nil
 	})
 	return reason == nil
 }
 
-// missingAddress returns an error if this machine has no address to advertise yet, or lacks one that the
-// sidecar must listen on. It sets PeerAdvertise as soon as there is a route to others.
-func (s *serveCommand) missingAddress(h host) error {
-	for _, l := range s.listeners() {
+// checkNetwork returns an error if this machine has no address to advertise yet, or if a listen address is not
+// assigned to it. It sets PeerAdvertise as soon as there is a route to other machines.
+func (s *serveCommand) checkNetwork(h hostEnv) error {
+	for _, l := range s.listenAddrs() {
 		addr, err := netip.ParseAddrPort(*l.text)
-		if err == nil && !addr.Addr().IsLoopback() && !h.assigned(addr.Addr()) { // no host: every interface
+		if err == nil && !addr.Addr().IsLoopback() && !h.hasAddr(addr.Addr()) { // an empty host (all interfaces) does not parse
 			return fmt.Errorf("this machine does not have the address of --%s %s; if it is wrong, correct it", l.flag, addr)
 		}
 	}
-	if s.noRoute != nil {
+	if s.routeErr != nil {
 		s.advertiseOutgoing(h)
 	}
-	return s.noRoute
+	return s.routeErr
 }
 
-// dataDir returns the directory that --data-dir names. The default is in the XDG state directory.
-func (c *call) dataDir(named string) (string, error) {
+// dataDir returns the directory given by --data-dir, or the default in the XDG state directory.
+func (c *invocation) dataDir(named string) (string, error) {
 	if named != "" {
 		return filepath.Clean(named), nil
 	}
-	if dir := c.env["XDG_STATE_HOME"]; filepath.IsAbs(dir) { // the specification says to ignore relative ones
+	if dir := c.env["XDG_STATE_HOME"]; filepath.IsAbs(dir) { // the XDG specification requires ignoring relative paths
 		return filepath.Join(dir, "sidelock"), nil
 	}
 	if home := c.env["HOME"]; filepath.IsAbs(home) {
 		return filepath.Join(home, ".local", "state", "sidelock"), nil
 	}
-	return "", c.fault("data-dir", "is missing, and neither XDG_STATE_HOME nor HOME is set: name the directory")
+	return "", c.flagError("data-dir", "is missing, and neither XDG_STATE_HOME nor HOME is set: name the directory")
 }

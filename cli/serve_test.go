@@ -16,7 +16,7 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-func TestServe_NoFlags_GroupOfOneOnLoopback(t *testing.T) {
+func TestServe_NoFlags_IsSingleNodeOnLoopback(t *testing.T) {
 	got := mustServe(t, nil)
 	mustContain(t, strings.Join(got.Warnings, "\n"), "shares its locks with no other", "`sidelock serve --help`")
 	got.Warnings = nil
@@ -33,7 +33,7 @@ func TestServe_NoFlags_GroupOfOneOnLoopback(t *testing.T) {
 	}
 }
 
-// With --cluster-size 1, the sidecar is meant to be alone.
+// An explicit --cluster-size 1 means that a single node is intended.
 func TestServe_ClusterSizeOne_HasNoWarning(t *testing.T) {
 	if got := mustServe(t, nil, "--cluster-size", "1").Warnings; len(got) > 0 {
 		t.Errorf("%q", got)
@@ -41,7 +41,7 @@ func TestServe_ClusterSizeOne_HasNoWarning(t *testing.T) {
 }
 
 func TestServe_EveryFlag_ReachesConfiguration(t *testing.T) {
-	cert, key, keys := writeFile(t, "c"), writeFile(t, "k"), writeFile(t, "ks")
+	cert, key, keys := writeConfigFile(t, "c"), writeConfigFile(t, "k"), writeConfigFile(t, "ks")
 	got := mustServe(t, nil,
 		"--node", "web-0", "--data-dir", "/data/", "--api-addr", "0.0.0.0:80,[::1]:81", "--api-addr=localhost:0", "--api-without-tls", "--api-without-keys",
 		"--api-socket", "/run/./sidelock.sock", "--api-tls-cert", cert, "--api-tls-key", key, "--api-access-file", keys,
@@ -116,7 +116,7 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"even voters", nil, "--voters 4", []string{"--voters: 4 voters survive no more failures than 3"}},
 		{"timing", nil, "--raft-timing quick", []string{`--raft-timing: "quick" is not one of fast, lan, wan`}},
 		{"a pattern of names", nil, "--metrics-names ok,a*", []string{`--metrics-names: "a*"`}},
-		{"too many names", nil, "--metrics-names " + strings.Join(numbered("n", 101), ","), []string{"--metrics-names: has 101 items"}},
+		{"too many names", nil, "--metrics-names " + strings.Join(numberedNames("n", 101), ","), []string{"--metrics-names: has 101 items"}},
 		{"drain without unit", nil, "--drain-timeout 25", []string{"--drain-timeout: ", "such as 500ms, 30s"}},
 		{"drain negative", nil, "--drain-timeout=-1s", []string{"--drain-timeout: "}},
 		{"drain too long", nil, "--drain-timeout 25h", []string{"--drain-timeout: "}},
@@ -132,12 +132,12 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"bad variable", []string{"SIDELOCK_VOTERS=many"}, "", []string{`--voters: SIDELOCK_VOTERS: "many" is not a whole number`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			mustRefuse(t, c.env, strings.Fields(c.args), c.want)
+			mustRejectServe(t, c.env, strings.Fields(c.args), c.want)
 		})
 	}
 }
 
-func numbered(prefix string, count int) (names []string) {
+func numberedNames(prefix string, count int) (names []string) {
 	for i := range count {
 		names = append(names, fmt.Sprint(prefix, i))
 	}
@@ -145,7 +145,7 @@ func numbered(prefix string, count int) (names []string) {
 }
 
 func TestServe_SeveralMistakes_AreReportedTogether(t *testing.T) {
-	file := writeFile(t, "voters: 4\n")
+	file := writeConfigFile(t, "voters: 4\n")
 	out := invoke(t, []string{"SIDELOCK_DRAIN_TIMEOUT=25h", "SIDELOCK_VOTER=3"}, "serve", "--config", file,
 		"--api-addr", "0.0.0.0:5625", "--peer-addr", "x", "--join", "dns:web")
 	if out.code != ExitUsage || out.served {
@@ -157,7 +157,7 @@ func TestServe_SeveralMistakes_AreReportedTogether(t *testing.T) {
 		"warning: environment variable SIDELOCK_VOTER is not known and was ignored")
 }
 
-func TestAloneIsFineWhereItIsSaidAloud(t *testing.T) {
+func TestServe_ExplicitSingleNode_IsAllowed(t *testing.T) {
 	for _, env := range [][]string{{"KUBERNETES_SERVICE_HOST=10.96.0.1"}, {"NOMAD_ALLOC_ID=1"}, nil} {
 		got := mustServe(t, env, "--cluster-size", "1", "--peer-addr", "10.0.0.1:5626", "--peer-without-tls")
 		if got.ClusterSize != 1 || len(got.Join) != 0 {
@@ -166,7 +166,7 @@ func TestAloneIsFineWhereItIsSaidAloud(t *testing.T) {
 	}
 }
 
-func TestPeersDialTheOutgoingInterfaceOfAWildcard(t *testing.T) {
+func TestServe_WildcardPeerAddr_AdvertisesOutgoingInterface(t *testing.T) {
 	base := []string{"--cluster-size", "1", "--peer-without-tls"}
 	for _, c := range [][2]string{
 		{"0.0.0.0:5626", "10.1.2.3:5626"}, {":0", "10.1.2.3:0"}, {"[::]:9", "10.1.2.3:9"}, {"10.0.0.7:9", "10.0.0.7:9"},
@@ -185,7 +185,7 @@ func TestPeersDialTheOutgoingInterfaceOfAWildcard(t *testing.T) {
 }
 
 func TestServe_NoHostName_NamesFlag(t *testing.T) {
-	err := (&serveCommand{}).checkNode(&call{host: host{
+	err := (&serveCommand{}).checkNode(&invocation{host: hostEnv{
 		hostname: func() (string, error) { return "", errors.New("no name") }}})
 	if err == nil {
 		t.Fatal("no error")
@@ -193,11 +193,11 @@ func TestServe_NoHostName_NamesFlag(t *testing.T) {
 	mustContain(t, err.Error(), "--node", "no name")
 }
 
-// At boot the network may come late, and systemd does not restart a sidecar for ever.
+// The network may come up late during boot, and systemd does not restart a failing unit forever.
 func TestServe_NoRoute_WaitsForNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		booted := time.Now()
-		h := host{outgoing: func(join []string) (netip.Addr, error) {
+		h := hostEnv{outgoingAddr: func(join []string) (netip.Addr, error) {
 			if time.Since(booted) < time.Minute {
 				return netip.Addr{}, errors.New("this machine has no route to others")
 			}
@@ -205,11 +205,11 @@ func TestServe_NoRoute_WaitsForNetwork(t *testing.T) {
 		}}
 		cfg := serveCommand{Serve: config.Serve{PeerAddr: ":5626"}}
 		cfg.advertiseOutgoing(h)
-		if cfg.noRoute == nil || cfg.PeerAdvertise != "" {
+		if cfg.routeErr == nil || cfg.PeerAdvertise != "" {
 			t.Fatalf("%+v", cfg)
 		}
-		var said strings.Builder
-		log := newLogger(&said, "info", LogText)
+		var logged strings.Builder
+		log := newLogger(&logged, "info", LogText)
 		stopped, stop := context.WithCancel(t.Context())
 		stop()
 		if cfg.awaitNetwork(stopped, h, log) {
@@ -218,24 +218,24 @@ func TestServe_NoRoute_WaitsForNetwork(t *testing.T) {
 		if !cfg.awaitNetwork(t.Context(), h, log) || cfg.PeerAdvertise != "10.1.2.3:5626" || time.Since(booted) != time.Minute {
 			t.Errorf("%s after boot: %+v", time.Since(booted), cfg)
 		}
-		mustContain(t, said.String(), "no route", "--peer-advertise")
+		mustContain(t, logged.String(), "no route", "--peer-advertise")
 	})
 }
 
-func TestServe_AddressComesLate_WaitsForIt(t *testing.T) {
+func TestServe_AddressAssignedLate_Waits(t *testing.T) {
 	for _, late := range []config.Serve{{PeerAddr: "10.0.0.1:5626"}, {PeerAddr: ":5626", OpsAddr: "10.0.0.1:5627"},
 		{PeerAddr: "127.0.0.1:5626", APIAddr: []string{"127.0.0.1:5625", "10.0.0.1:5625"}}} {
 		synctest.Test(t, func(t *testing.T) {
 			booted := time.Now()
-			h := host{assigned: func(a netip.Addr) bool {
+			h := hostEnv{hasAddr: func(a netip.Addr) bool {
 				return a == netip.MustParseAddr("10.0.0.1") && time.Since(booted) >= time.Minute
 			}}
-			var said strings.Builder
+			var logged strings.Builder
 			cfg := serveCommand{Serve: late}
-			if !cfg.awaitNetwork(t.Context(), h, newLogger(&said, "info", LogText)) || time.Since(booted) != time.Minute {
+			if !cfg.awaitNetwork(t.Context(), h, newLogger(&logged, "info", LogText)) || time.Since(booted) != time.Minute {
 				t.Errorf("%+v: went on %s after boot", late, time.Since(booted))
 			}
-			mustContain(t, said.String(), "does not have the address", "-addr 10.0.0.1:")
+			mustContain(t, logged.String(), "does not have the address", "-addr 10.0.0.1:")
 		})
 	}
 }
@@ -248,8 +248,8 @@ func TestIsAssigned_OnlyOwnAddresses(t *testing.T) {
 	}
 }
 
-// A machine may be in several networks, and the others are in one of them.
-func TestAddrTowards_NamesAndAddresses_PickTheSameInterface(t *testing.T) {
+// A machine may be attached to several networks, with its peers on only one of them.
+func TestLocalAddrToward_NameOrIP_PicksSameInterface(t *testing.T) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		t.Fatal(err)
@@ -261,10 +261,10 @@ func TestAddrTowards_NamesAndAddresses_PickTheSameInterface(t *testing.T) {
 		}
 		want, _ := netip.AddrFromSlice(own.IP)
 		want = want.Unmap()
-		// The way to an own address begins at that address.
+		// The route to a local address has that same address as its source.
 		for _, item := range []string{netip.AddrPortFrom(want, 5626).String(), "web-0:5626", "dns:web-0:5626"} {
-			got, err := addrTowards([]string{"127.0.0.1:5626", "localhost:5626", item},
-				resolver{"web-0": want, "localhost": netip.MustParseAddr("127.0.0.1")})
+			got, err := localAddrToward([]string{"127.0.0.1:5626", "localhost:5626", item},
+				fakeResolver{"web-0": want, "localhost": netip.MustParseAddr("127.0.0.1")})
 			if err != nil || got != want {
 				t.Errorf("towards %s at %s it is %s, %v", item, want, got, err)
 			}
@@ -272,19 +272,19 @@ func TestAddrTowards_NamesAndAddresses_PickTheSameInterface(t *testing.T) {
 	}
 }
 
-// resolver knows one address of each host.
-type resolver map[string]netip.Addr
+// fakeResolver maps each host to one address.
+type fakeResolver map[string]netip.Addr
 
-var _ discover.Resolver = resolver{}
+var _ discover.Resolver = fakeResolver{}
 
-func (r resolver) LookupNetIP(_ context.Context, network, host string) ([]netip.Addr, error) {
+func (r fakeResolver) LookupNetIP(_ context.Context, network, host string) ([]netip.Addr, error) {
 	if addr, known := r[host]; known && (network == "ip" || addr.Is4() == (network == "ip4")) {
 		return []netip.Addr{addr}, nil
 	}
 	return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 }
 
-func (resolver) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+func (fakeResolver) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
 	return "", nil, errors.New("there are no SRV records")
 }
 
@@ -303,7 +303,7 @@ func TestDataDir_Default_FollowsXDG(t *testing.T) {
 	}
 }
 
-func TestAGroupOfTwoIsWarnedOf(t *testing.T) {
+func TestServe_TwoNodeCluster_Warns(t *testing.T) {
 	got := mustServe(t, nil, "--cluster-size", "2", "--join", "127.0.0.1:1,127.0.0.1:2")
 	mustContain(t, strings.Join(got.Warnings, "\n"), "a group of two survives no failure")
 }

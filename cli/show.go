@@ -17,16 +17,16 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
-// showCommand is `sidelock show NAME`.
+// showCommand implements `sidelock show NAME`.
 type showCommand struct {
 	Name string
 	Kind string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"What NAME is: lock or election. Default: a lock, or else an election."`
-	reading
+	readFlags
 }
 
 // Run prints the holders, the queue and the history of a lock or an election.
-func (s *showCommand) Run(ctx context.Context, c *call) error {
-	cl, group, err := s.reader(ctx, c)
+func (s *showCommand) Run(ctx context.Context, c *invocation) error {
+	cl, cluster, err := s.readClient(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -35,21 +35,21 @@ func (s *showCommand) Run(ctx context.Context, c *call) error {
 		return err
 	}
 	if s.json() {
-		c.out.json(map[string]any{string(e.kind): e.answer, "history": history})
+		c.out.json(map[string]any{string(e.kind): e.response, "history": history})
 		return nil
 	}
 	now := time.Now()
-	c.showEntry(e, group, now)
+	c.showResource(e, cluster, now)
 	if e.Index > 0 || e.Round != nil {
-		c.showHistory(explainLosses(ctx, cl, e, mergeHistory(history)), now)
+		c.showHistory(annotateLosses(ctx, cl, e, mergeHistory(history)), now)
 	}
-	c.reportOutage(group)
+	c.reportOutage(cluster)
 	return nil
 }
 
-// find reads the state and the history. Without --kind, the name is that of a lock, unless only an
-// election has a history.
-func (s *showCommand) find(ctx context.Context, cl *admin.Admin) (e *entry, history *api.History, err error) {
+// find fetches the resource's state and history. Without --kind, the name is taken to be a lock unless only the
+// election of that name has a history.
+func (s *showCommand) find(ctx context.Context, cl *admin.Admin) (e *resourceView, history *api.History, err error) {
 	kind := client.Kind(cmp.Or(s.Kind, string(client.KindLock)))
 	history, err = cl.History(ctx, kind, s.Name)
 	if err == nil && s.Kind == "" && len(history.Events) == 0 {
@@ -59,12 +59,12 @@ func (s *showCommand) find(ctx context.Context, cl *admin.Admin) (e *entry, hist
 		}
 	}
 	if err == nil {
-		e, err = getEntry(ctx, cl, kind, s.Name)
+		e, err = getResource(ctx, cl, kind, s.Name)
 	}
 	return e, history, err
 }
 
-func (c *call) showEntry(e *entry, group *api.Cluster, now time.Time) {
+func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now time.Time) {
 	state := e.State
 	switch {
 	case e.Index == 0 && e.Round == nil:
@@ -79,14 +79,14 @@ func (c *call) showEntry(e *entry, group *api.Cluster, now time.Time) {
 	if e.Staleness > 0 {
 		state += fmt.Sprintf(", as this sidecar knew it %s ago", formatDuration(e.Staleness))
 	}
-	c.out.line("%s %s is %s", e.kind, e.Name, safe(state))
+	c.out.line("%s %s is %s", e.kind, e.Name, sanitize(state))
 	if r := e.Round; r != nil {
 		c.out.line("")
 		c.out.table([][]string{{"ROUND", "RESULT", "WHO", "BEGAN", "TOOK", "NEXT"}, c.roundRow(r, now)})
 	}
 	if len(e.Holders) > 0 {
 		c.out.line("")
-		c.showHolders(e.Holders, group, now)
+		c.showHolders(e.Holders, cluster, now)
 	}
 	if len(e.Queue) > 0 {
 		rows, owners := [][]string{{"WAITING", "OWNER", "WANTS", "FOR"}}, tally{}
@@ -99,33 +99,33 @@ func (c *call) showEntry(e *entry, group *api.Cluster, now time.Time) {
 			owners[hostOf(w.Owner)]++
 		}
 		c.out.line("")
-		c.out.table(rows[:min(len(rows), 1+fewRows)])
+		c.out.table(rows[:min(len(rows), 1+maxDetailRows)])
 		owners.print(c.out, "waiting", "of")
 	}
 }
 
-func (c *call) showHolders(holders []api.Holder, group *api.Cluster, now time.Time) {
+func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now time.Time) {
 	rows, owners := [][]string{{"HOLDER", "TOKEN", "SINCE", "FOR", "TIME LEFT", "RENEWED", "VIA"}}, tally{}
 	for _, h := range holders {
 		from, renewed := orZero(h.Provenance), ""
 		if h.Ended == "" {
-			renewed = ago(from.LastRenewedAgo.Duration())
+			renewed = formatAgo(from.LastRenewedAgo.Duration())
 		}
 		via := from.ViaNode
-		reached := slices.ContainsFunc(group.Members, func(m api.Member) bool { return m.Name == via && m.Healthy })
-		if via != "" && !reached && len(group.Members) > 0 {
+		reached := slices.ContainsFunc(cluster.Members, func(m api.Member) bool { return m.Name == via && m.Healthy })
+		if via != "" && !reached && len(cluster.Members) > 0 {
 			via += " (unreachable)"
 		}
-		rows = append(rows, []string{h.Owner + formatMetadata(h.Metadata), token(h.Token),
-			c.formatTime(from.GrantedAt, now), formatDuration(h.HeldFor.Duration()), timeLeft(h), renewed, via})
+		rows = append(rows, []string{h.Owner + formatMetadata(h.Metadata), formatToken(h.Token),
+			c.formatTime(from.GrantedAt, now), formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), renewed, via})
 		owners[hostOf(h.Owner)]++
 	}
-	c.out.table(rows[:min(len(rows), 1+fewRows)])
+	c.out.table(rows[:min(len(rows), 1+maxDetailRows)])
 	owners.print(c.out, "holders", "of")
 }
 
-// roundRow returns the row of the round that runs, or of the last one.
-func (c *call) roundRow(r *api.Round, now time.Time) []string {
+// roundRow returns the table row for the running or most recent round.
+func (c *invocation) roundRow(r *api.Round, now time.Time) []string {
 	result, next := r.State, ""
 	if r.State == "failed" {
 		result += fmt.Sprintf(" (exit code %d)", orZero(r.Exit))
@@ -154,19 +154,19 @@ func formatMetadata(metadata map[string]string) string {
 	return " (" + strings.Join(pairs, " ") + ")"
 }
 
-// explainLosses adds to a history why the asked sidecar could not renew grants in time: the group does not
-// know that. A grant that has not ended for the group gets an event of its own.
-func explainLosses(ctx context.Context, cl *admin.Admin, e *entry, events []api.Past) []api.Past {
+// annotateLosses adds to events the reasons why this sidecar failed to renew grants in time, which the cluster does
+// not know. If the cluster has not yet recorded the end of such a grant, a "lost" event is appended.
+func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, events []api.Past) []api.Past {
 	var clients api.ClientList
-	answer, _ := cl.GetJSON(ctx, "/v1/clients", url.Values{"prefix": {e.Name}, "page_size": {"1"}})
-	_ = json.Unmarshal(answer, &clients) // without an answer, no loss is explained
+	body, _ := cl.GetJSON(ctx, "/v1/clients", url.Values{"prefix": {e.Name}, "page_size": {"1"}})
+	_ = json.Unmarshal(body, &clients) // best effort: on failure, no loss is annotated
 	for _, l := range clients.Lost {
 		if l.Kind != string(e.kind) || l.Name != e.Name || l.Reason != "expired" {
 			continue
 		}
-		why := "its sidecar could not renew it in time"
+		reason := "its sidecar could not renew it in time"
 		if l.NotRenewed != nil {
-			why += fmt.Sprintf(" (%s)", *l.NotRenewed)
+			reason += fmt.Sprintf(" (%s)", *l.NotRenewed)
 		}
 		end := slices.IndexFunc(events, func(e api.Past) bool { return e.Token == l.Token && endMarks[e.Event] != "" })
 		if end < 0 {
@@ -174,13 +174,13 @@ func explainLosses(ctx context.Context, cl *admin.Admin, e *entry, events []api.
 			events = append(events, api.Past{Event: "lost", Owner: l.Owner, Token: l.Token, Ago: l.LostAgo,
 				At: time.Now().Add(-l.LostAgo.Duration())})
 		}
-		events[end].Why = cmp.Or(events[end].Why, orZero(l.Why), why)
+		events[end].Why = cmp.Or(events[end].Why, orZero(l.Why), reason)
 	}
 	return events
 }
 
-// showHistory prints the history of a lock or an election, the newest event last.
-func (c *call) showHistory(events []api.Past, now time.Time) {
+// showHistory prints the history of a lock or an election, oldest event first.
+func (c *invocation) showHistory(events []api.Past, now time.Time) {
 	c.out.line("")
 	if len(events) == 0 {
 		c.out.line("nothing is remembered of what happened to it")
@@ -193,30 +193,30 @@ func (c *call) showHistory(events []api.Past, now time.Time) {
 			granted[e.Token] = e.At
 		}
 		rows = append(rows, []string{c.formatTime(e.At, now), formatDuration(e.Ago.Duration()), e.Event, e.Owner,
-			token(e.Token), e.ViaNode, detail(e, granted[e.Token])})
+			formatToken(e.Token), e.ViaNode, eventDetail(e, granted[e.Token])})
 	}
 	c.out.table(rows)
-	showTimeLine(c.out, events)
+	showTimeline(c.out, events)
 }
 
-// mergeHistory merges the last events with the notable ones, which the group remembers longer.
+// mergeHistory merges the most recent events with the notable ones, which the cluster retains for longer.
 func mergeHistory(h *api.History) []api.Past {
-	all := slices.Clone(h.Events)
+	merged := slices.Clone(h.Events)
 	for _, e := range h.Notable {
 		same := func(other api.Past) bool {
 			return other.Event == e.Event && other.Token == e.Token && other.Owner == e.Owner && other.At.Equal(e.At)
 		}
 		if !slices.ContainsFunc(h.Events, same) {
-			all = append(all, e)
+			merged = append(merged, e)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b api.Past) int { return cmp.Compare(b.Ago, a.Ago) })
-	return all
+	slices.SortStableFunc(merged, func(a, b api.Past) int { return cmp.Compare(b.Ago, a.Ago) })
+	return merged
 }
 
-// detail describes an event beyond its type, owner and token. granted is the time of the grant that it
-// ends; zero if that is forgotten.
-func detail(e api.Past, granted time.Time) string {
+// eventDetail describes an event beyond its type, owner and token. granted is the start of the grant that the event
+// terminates, or zero if that is no longer in the history.
+func eventDetail(e api.Past, granted time.Time) string {
 	var parts []string
 	switch e.Event {
 	case "granted":
@@ -228,7 +228,7 @@ func detail(e api.Past, granted time.Time) string {
 		return ""
 	}
 	held := orZero(e.HeldFor).Duration()
-	if stalled := e.At.Sub(granted) - held; held > 0 && !granted.IsZero() && stalled > minStalled {
+	if stalled := e.At.Sub(granted) - held; held > 0 && !granted.IsZero() && stalled > minReportedStall {
 		parts = append(parts, fmt.Sprintf("held %s, %s of that without a Raft leader", formatDuration(held+stalled),
 			formatDuration(stalled)))
 	} else if held > 0 {
@@ -243,34 +243,34 @@ func detail(e api.Past, granted time.Time) string {
 	return strings.Join(parts, ", ")
 }
 
-// grantLine is one grant on a time line. Its times are ages.
-type grantLine struct {
-	owner            string
-	since, from, end time.Duration // since: its holder began to wait
-	how              string        // event that ended it; "" while it lasts
+// timelineRow is one grant on the timeline. Its times are measured backward from now.
+type timelineRow struct {
+	owner                           string
+	queuedAgo, grantedAgo, endedAgo time.Duration
+	endEvent                        string // the event that terminated the grant; "" if still held
 }
 
-// endMarks has the last character of a grant, by the event that ended it.
+// endMarks maps the event that terminated a grant to the last character of its timeline row.
 var endMarks = map[string]string{
 	"": ">", "released": "|", "expired": "x", "forced": "!", "disconnected": "?",
 }
 
-const timeLineLegend = ". waited  = held, then: | released  x expired  ! forced  ? lost  > still held"
+const timelineLegend = ". waited  = held, then: | released  x expired  ! forced  ? lost  > still held"
 
-// grantLines returns the grants of a history, the first one first.
-func grantLines(events []api.Past) (lines []grantLine) {
-	grants := map[uint64]grantLine{}
+// timelineRows returns the grants in a history, oldest first.
+func timelineRows(events []api.Past) (lines []timelineRow) {
+	grants := map[uint64]timelineRow{}
 	for _, e := range events {
 		g, known := grants[e.Token]
 		if !known {
-			g = grantLine{owner: e.Owner, from: e.Ago.Duration() + orZero(e.HeldFor).Duration()}
+			g = timelineRow{owner: e.Owner, grantedAgo: e.Ago.Duration() + orZero(e.HeldFor).Duration()}
 		}
 		if _, ends := endMarks[e.Event]; ends {
-			g.end, g.how = e.Ago.Duration(), e.Event
+			g.endedAgo, g.endEvent = e.Ago.Duration(), e.Event
 		} else if e.Event != "granted" {
 			continue
 		}
-		g.since = g.from + orZero(e.Waited).Duration()
+		g.queuedAgo = g.grantedAgo + orZero(e.Waited).Duration()
 		grants[e.Token] = g
 	}
 	for _, token := range slices.Sorted(maps.Keys(grants)) {
@@ -279,25 +279,25 @@ func grantLines(events []api.Past) (lines []grantLine) {
 	return lines
 }
 
-// showTimeLine draws the grants of a history below each other, as the web page does.
-func showTimeLine(p *printer, events []api.Past) {
-	lines := grantLines(events)
+// showTimeline draws the grants in a history one per row, as the web UI does.
+func showTimeline(p *printer, events []api.Past) {
+	lines := timelineRows(events)
 	if len(lines) == 0 {
 		return
 	}
 	var oldest time.Duration
 	for _, l := range lines {
-		oldest = max(oldest, l.since)
+		oldest = max(oldest, l.queuedAgo)
 	}
-	column := max(oldest/timeLineWidth, time.Millisecond)
-	at := func(ago time.Duration) int { return min(int((oldest-ago)/column), timeLineWidth) }
+	column := max(oldest/timelineWidth, time.Millisecond)
+	at := func(ago time.Duration) int { return min(int((oldest-ago)/column), timelineWidth) }
 	var rows [][]string
 	for _, l := range lines {
-		since, from, end := at(l.since), at(l.from), at(l.end)
+		since, from, end := at(l.queuedAgo), at(l.grantedAgo), at(l.endedAgo)
 		rows = append(rows, []string{l.owner, strings.Repeat(" ", since) + strings.Repeat(".", max(0, from-since)) +
-			strings.Repeat("=", max(0, end-from)) + endMarks[l.how]})
+			strings.Repeat("=", max(0, end-from)) + endMarks[l.endEvent]})
 	}
 	p.line("\nthe last %s; one character is %s", formatDuration(oldest), formatDuration(column))
 	p.table(rows)
-	p.line(timeLineLegend)
+	p.line(timelineLegend)
 }

@@ -11,11 +11,10 @@ import (
 // stopSignals returns a channel that receives SIGINT and SIGTERM, and a function that stops the
 // delivery.
 func stopSignals() (<-chan os.Signal, func()) {
-	// Room for two: the first signal stops in order, the second at once.
+	// Buffer two signals: the first shuts down gracefully, the second immediately.
 	ch := make(chan os.Signal, 2)
 	for _, s := range []os.Signal{os.Interrupt, syscall.SIGTERM} {
-		// A shell script starts background jobs with SIGINT ignored, so that Ctrl-C does not stop
-		// them.
+		// A shell script starts background jobs with SIGINT ignored so that Ctrl-C does not stop them. Respect that.
 		if !signal.Ignored(s) {
 			signal.Notify(ch, s)
 		}
@@ -23,19 +22,19 @@ func stopSignals() (<-chan os.Signal, func()) {
 	return ch, func() { signal.Stop(ch) }
 }
 
-// untilSignal derives a context that ends with the first signal, which is its cause. A second
-// signal calls again, once and on another goroutine. The returned function stops the watch and
-// waits for its end.
-func untilSignal(parent context.Context, signals <-chan os.Signal, again func()) (context.Context, func()) {
+// withSignalCancel returns a context that is canceled by the first signal, with a [signalError] as the cause. A
+// second signal calls onSecond, at most once and on another goroutine. The returned function stops watching for
+// signals and waits for that goroutine to exit.
+func withSignalCancel(parent context.Context, signals <-chan os.Signal, onSecond func()) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
 		select {
 		case first := <-signals:
-			cancel(&interrupted{first})
-			if secondSignal(first, signals, quit) {
-				again()
+			cancel(&signalError{first})
+			if awaitSecondSignal(first, signals, quit) {
+				onSecond()
 			}
 		case <-quit:
 		}
@@ -47,14 +46,14 @@ func untilSignal(parent context.Context, signals <-chan os.Signal, again func())
 	}
 }
 
-// secondSignal waits for a second signal, and returns false if quit is closed first. The same
-// signal within sameSignalWithin does not count: timeout(1) signals its child and then its whole
-// process group.
-func secondSignal(first os.Signal, signals <-chan os.Signal, quit <-chan struct{}) bool {
-	for began := time.Now(); ; {
+// awaitSecondSignal waits for a second signal, and returns false if quit is closed first. A repeat of the first
+// signal within duplicateSignalWindow is ignored, because timeout(1) signals its child and then its whole process
+// group.
+func awaitSecondSignal(first os.Signal, signals <-chan os.Signal, quit <-chan struct{}) bool {
+	for start := time.Now(); ; {
 		select {
 		case s := <-signals:
-			if s != first || time.Since(began) > sameSignalWithin {
+			if s != first || time.Since(start) > duplicateSignalWindow {
 				return true
 			}
 		case <-quit:
@@ -63,23 +62,23 @@ func secondSignal(first os.Signal, signals <-chan os.Signal, quit <-chan struct{
 	}
 }
 
-// interrupted is the error of a command that a signal has ended.
-type interrupted struct{ by os.Signal }
+// signalError indicates that a command was interrupted by a signal.
+type signalError struct{ signal os.Signal }
 
-// Error names the signal: see [stopSignals].
-func (i *interrupted) Error() string {
-	if i.by == os.Interrupt {
+// Error names the signal, which is one of those from [stopSignals].
+func (i *signalError) Error() string {
+	if i.signal == os.Interrupt {
 		return "got SIGINT"
 	}
 	return "got SIGTERM"
 }
 
 // Unwrap returns context.Canceled.
-func (i *interrupted) Unwrap() error { return context.Canceled }
+func (i *signalError) Unwrap() error { return context.Canceled }
 
-// exit returns the exit code of a program that the signal has ended.
-func (i *interrupted) exit() error {
-	if s, ok := i.by.(syscall.Signal); ok {
+// toExitError returns an error that carries the exit code of a program killed by the signal.
+func (i *signalError) toExitError() error {
+	if s, ok := i.signal.(syscall.Signal); ok {
 		return exitWith(ExitSignal + int(s))
 	}
 	return exitWith(ExitFailed)

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-func TestTheFirstSignalAsksAndTheSecondInsists(t *testing.T) {
+func TestSignals_FirstCancelsSecondForces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		signals, insisted := make(chan os.Signal, 2), 0
-		ctx, release := untilSignal(context.Background(), signals, func() { insisted++ })
+		signals, forced := make(chan os.Signal, 2), 0
+		ctx, stop := withSignalCancel(context.Background(), signals, func() { forced++ })
 		synctest.Wait()
 		if ctx.Err() != nil {
 			t.Fatal("stopped without a signal")
@@ -21,28 +21,27 @@ func TestTheFirstSignalAsksAndTheSecondInsists(t *testing.T) {
 		signals <- syscall.SIGTERM
 		<-ctx.Done()
 		synctest.Wait()
-		if insisted != 0 {
+		if forced != 0 {
 			t.Error("one signal must not end the process at once")
 		}
 		signals <- os.Interrupt
 		synctest.Wait()
-		if insisted != 1 {
+		if forced != 1 {
 			t.Error("a second signal must")
 		}
-		release()
+		stop()
 	})
 }
 
-// TestEchoOfASignalDoesNotInsist: timeout(1) signals its child and then its group, the child among
-// it.
-func TestEchoOfASignalDoesNotInsist(t *testing.T) {
+// timeout(1) signals its child and then its process group, which includes the child.
+func TestSignals_ImmediateDuplicate_IsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		signals, insisted := make(chan os.Signal, 2), 0
-		ctx, release := untilSignal(context.Background(), signals, func() { insisted++ })
+		signals, forced := make(chan os.Signal, 2), 0
+		ctx, stop := withSignalCancel(context.Background(), signals, func() { forced++ })
 		signals <- syscall.SIGTERM
 		signals <- syscall.SIGTERM
 		synctest.Wait()
-		if insisted != 0 {
+		if forced != 0 {
 			t.Error("an echo insists")
 		}
 		if why := context.Cause(ctx); why.Error() != "got SIGTERM" || !errors.Is(why, context.Canceled) {
@@ -51,17 +50,17 @@ func TestEchoOfASignalDoesNotInsist(t *testing.T) {
 		time.Sleep(time.Second)
 		signals <- syscall.SIGTERM
 		synctest.Wait()
-		if insisted != 1 {
+		if forced != 1 {
 			t.Error("whoever asks again later insists")
 		}
-		release()
+		stop()
 	})
 }
 
-func TestReleaseEndsTheWatch(t *testing.T) {
+func TestSignals_Stop_LeaksNoGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fails if a goroutine is left
-		ctx, release := untilSignal(context.Background(), make(chan os.Signal), func() { t.Error("no signal came") })
-		release()
+		ctx, stop := withSignalCancel(context.Background(), make(chan os.Signal), func() { t.Error("no signal came") })
+		stop()
 		<-ctx.Done()
 	})
 }

@@ -8,22 +8,22 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// statusCommand is `sidelock status`.
+// statusCommand implements `sidelock status`.
 type statusCommand struct {
-	connection
+	clientFlags
 	outputFlag
 	Ready bool `flag:"ready" help:"Only check whether this sidecar is ready: for health checks."`
 }
 
-// Run prints the group as the sidecar sees it. The exit code says whether locks are granted here, and
-// whether the group survives a loss.
-func (s *statusCommand) Run(ctx context.Context, c *call) error {
+// Run prints the sidecar's view of the cluster. The exit code indicates whether this sidecar can grant locks and
+// whether the cluster can tolerate a failure.
+func (s *statusCommand) Run(ctx context.Context, c *invocation) error {
 	cl, err := s.admin(c)
 	if err != nil {
 		return err
 	}
 	if s.Ready {
-		if err := c.checkAnswers(ctx, cl); err != nil {
+		if err := c.checkResponsive(ctx, cl); err != nil {
 			return err
 		}
 		if _, err := cl.GetJSON(ctx, "/readyz", nil); err != nil {
@@ -32,41 +32,41 @@ func (s *statusCommand) Run(ctx context.Context, c *call) error {
 		c.out.line("ready")
 		return nil
 	}
-	group, err := c.settledCluster(ctx, cl, settled)
+	cluster, err := c.getStableCluster(ctx, cl, isStable)
 	if err != nil {
 		return err
 	}
 	if s.json() {
-		c.out.json(group)
+		c.out.json(cluster)
 	} else {
-		printStatus(c.out, group)
+		printStatus(c.out, cluster)
 	}
 	switch {
-	case group.Health.State == healthy:
+	case cluster.Health.State == stateHealthy:
 		return nil
-	case group.Health.Grants:
+	case cluster.Health.Grants:
 		return exitWith(ExitAtRisk)
 	}
 	return exitWith(ExitFailed)
 }
 
-// States of a group (api.Health).
+// Cluster health states, as reported in api.Health.
 const (
-	healthy = "healthy" // nothing is to be done
-	stopped = "stopped" // the sidecar answers no call about a lock
+	stateHealthy     = "healthy" // no action is needed
+	stateUnavailable = "stopped" // the sidecar cannot serve lock requests
 )
 
 func printStatus(p *printer, g *api.Cluster) {
-	p.line("%s", safe(g.Health.Says))
+	p.line("%s", sanitize(g.Health.Says))
 	for _, cause := range g.Health.Causes {
-		p.line("  %s", safe(cause))
+		p.line("  %s", sanitize(cause))
 	}
 	for _, note := range g.Health.Notes {
-		p.line("note: %s", safe(note))
+		p.line("note: %s", sanitize(note))
 	}
 	leader := "none known here"
 	if g.RaftLeader != nil {
-		leader = safe(displayName(*g.RaftLeader))
+		leader = sanitize(displayName(*g.RaftLeader))
 	}
 	p.line("")
 	p.line("Raft leader  %s, term %d", leader, g.Term)
@@ -76,16 +76,16 @@ func printStatus(p *printer, g *api.Cluster) {
 	}
 	p.line("log          committed %d, applied here %d%s", g.CommitIndex, g.AppliedIndex, lag)
 	if g.Name != nil {
-		p.line("name         %s", safe(*g.Name))
+		p.line("name         %s", sanitize(*g.Name))
 	}
 	if g.ID != nil {
-		p.line("group        %s", safe(*g.ID))
+		p.line("group        %s", sanitize(*g.ID))
 	}
 	if len(g.Members) == 0 {
 		return
 	}
 	rows := [][]string{{"MEMBER", "ROLE", "HEALTHY", "LAST CONTACT", "ADDRESS", "VERSION"}}
-	for _, m := range inOrder(g.Members) {
+	for _, m := range sortedMembers(g.Members) {
 		role, healthy, contact := memberCells(g, m)
 		rows = append(rows, []string{displayName(m.MemberRef), role, healthy, contact, orZero(m.Address), orZero(m.Version)})
 	}
@@ -93,7 +93,7 @@ func printStatus(p *printer, g *api.Cluster) {
 	p.table(rows)
 }
 
-// displayName returns a member's name, else its address, else its ID.
+// displayName returns a member's name, falling back to its address and then its ID.
 func displayName(m api.MemberRef) string {
 	switch {
 	case m.Name != "":
@@ -104,9 +104,9 @@ func displayName(m api.MemberRef) string {
 	return m.ID
 }
 
-// settled reports whether another question is of no use. A member that has just joined or returned may
-// seem unreachable for a moment, and so may a new Raft leader.
-func settled(g *api.Cluster) bool {
+// isStable reports whether polling again is unlikely to change the status. A member that has just joined or restarted
+// may briefly appear unreachable, as may a new Raft leader.
+func isStable(g *api.Cluster) bool {
 	return g.RaftLeader == nil || g.FailureTolerance < 0 ||
-		g.Health.State != stopped && !slices.ContainsFunc(g.Members, func(m api.Member) bool { return !m.Healthy })
+		g.Health.State != stateUnavailable && !slices.ContainsFunc(g.Members, func(m api.Member) bool { return !m.Healthy })
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/sidelock/sidelock/internal/systemd"
 )
 
-// grant is a lock or a leadership that is held.
+// grant is a held lock or leadership.
 type grant interface {
-	// Context returns a context that ends when the grant is lost. It ends at the latest a grace
-	// period before the safe deadline.
+	// Context returns a context that is canceled when the grant is lost, and at the latest one grace period before
+	// the safe deadline.
 	Context() context.Context
-	// UntilDeadline returns the time until the safe deadline itself, or 0 if others may already have
-	// the name.
+	// UntilDeadline returns the time until the safe deadline itself, or 0 if another client may already hold the
+	// resource.
 	UntilDeadline() time.Duration
 	Token() uint64
 	Release(context.Context) error
@@ -39,149 +39,149 @@ var (
 	_ grant = (*client.Leadership)(nil)
 )
 
-// guard runs a command under a grant. Before the name can be granted again, it ends the command and
-// all processes that the command has started. Call its methods from one goroutine only.
-type guard struct {
-	c         *call
+// supervisor runs a command under a grant. It terminates the command and all of its descendants before the resource
+// can be granted again. Its methods must be called from a single goroutine.
+type supervisor struct {
+	c         *invocation
 	held      grant
-	killAfter time.Duration // between SIGTERM and SIGKILL
-	margin    time.Duration // between the latest time of SIGKILL and the safe deadline
-	onLost    string        // shell command that stops work elsewhere if the grant is lost; "": none
-	say       func(format string, args ...any)
+	killAfter time.Duration // delay between SIGTERM and SIGKILL
+	margin    time.Duration // SIGKILL is sent at least this long before the safe deadline
+	onLost    string        // optional shell command that stops remote work if the grant is lost
+	printf    func(format string, args ...any)
 
-	forwarded <-chan os.Signal // signals for the command, beyond those of call
-	job       jobControl
-	asked     bool          // SIGINT or SIGTERM was received
-	forbidden bool          // it was reported that the command cannot be signalled
-	suspended time.Duration // how long job control stopped this process, if the grant was lost meanwhile
+	forwarded          <-chan os.Signal // signals to forward, in addition to c.signals
+	job                jobControl
+	stopRequested      bool          // SIGINT or SIGTERM was received
+	permissionReported bool          // the failure to signal the command has been reported
+	suspendedFor       time.Duration // how long this process was suspended, if the grant was lost meanwhile
 }
 
-// verdict is the outcome of a command.
-type verdict struct {
-	end     childEnd
-	lost    error // why the guard ended the command, or never started it; nil if it ended by itself
-	started bool
-	asked   bool // SIGINT or SIGTERM was received
+// runResult is the outcome of a supervised command.
+type runResult struct {
+	status        exitStatus
+	lost          error // why the grant was lost; nil if it was held throughout
+	started       bool
+	stopRequested bool // SIGINT or SIGTERM was received
 }
 
-// run starts the command and returns when it is gone. It returns an error if the command could not
-// be started.
-func (g *guard) run(p program, env []string) (verdict, error) {
+// run starts the command and returns once all of its processes have exited. It returns an error if the command could
+// not be started.
+func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
 	forwarded, stopDelivery := forwardedSignals()
 	defer stopDelivery()
 	g.forwarded = forwarded
 	g.job = openJobControl()
 	defer g.job.close()
-	if lost := g.lost(); lost != nil {
-		return verdict{lost: lost}, nil
+	if lost := g.lossCause(); lost != nil {
+		return runResult{lost: lost}, nil
 	}
 	select {
 	case s := <-g.c.signals:
-		return verdict{}, (&interrupted{s}).exit()
+		return runResult{}, (&signalError{s}).toExitError()
 	default:
 	}
 	catchSIGTTOU()
 	ch, err := startChild(p, env, g.c)
 	ignoreSIGTTOU()
 	if err != nil {
-		return verdict{}, err
+		return runResult{}, err
 	}
 	v := g.supervise(ch, p.name())
-	v.asked = g.asked
+	v.stopRequested = g.stopRequested
 	return v, nil
 }
 
-// supervise passes signals on to the command, and ends it if the grant is lost. It returns when the
-// command is gone.
-func (g *guard) supervise(ch *child, name string) verdict {
-	ticker := time.NewTicker(lookAfterEvery)
+// supervise forwards signals to the command and terminates it if the grant is lost. It returns once all of the
+// command's processes have exited.
+func (g *supervisor) supervise(ch *childProcess, name string) runResult {
+	ticker := time.NewTicker(superviseInterval)
 	defer ticker.Stop()
 	for {
-		if lost := g.lost(); lost != nil {
-			g.say("%s; ending %s", g.whyLost(lost), name)
+		if lost := g.lossCause(); lost != nil {
+			g.printf("%s; ending %s", g.describeLoss(lost), name)
 			awaitOnLost := g.startOnLost()
 			if !g.deadlineNear() {
 				ch.terminate()
 			}
-			end := g.awaitEnd(ch, nil, name)
+			status := g.awaitExit(ch, nil, name)
 			awaitOnLost()
-			return verdict{end: end, lost: lost, started: true}
+			return runResult{status: status, lost: lost, started: true}
 		}
 		select {
 		case <-g.held.Context().Done():
-		case end := <-ch.ended:
-			return g.ended(ch, end, name)
+		case status := <-ch.exited:
+			return g.handleExit(ch, status, name)
 		case s := <-ch.stopped:
-			g.childStopped(ch, s)
+			g.handleChildStop(ch, s)
 		case s := <-g.c.signals:
-			g.asked = true
+			g.stopRequested = true
 			ch.signal(s)
 		case s := <-g.forwarded:
-			g.pass(ch, s)
+			g.forwardSignal(ch, s)
 		case <-ticker.C:
 			g.checkPermission(ch, name)
 		}
 	}
 }
 
-// checkPermission reports once that this process lacks the permission to end the command. It does
-// so early, not only when the command must be ended.
-func (g *guard) checkPermission(ch *child, name string) {
-	if !g.forbidden && ch.forbidden() {
-		g.forbidden = true
-		g.say(
+// checkPermission warns once if this process is not permitted to signal the command. It is called periodically so
+// that the warning appears before the command has to be terminated.
+func (g *supervisor) checkPermission(ch *childProcess, name string) {
+	if !g.permissionReported && ch.permissionDenied() {
+		g.permissionReported = true
+		g.printf(
 			"%s, or something that it has started, runs as another user, and cannot be ended from here if that is needed; run sidelock under sudo, not sudo under sidelock", name)
 	}
 }
 
-// ended handles a command that ended by itself. It ends the processes that the command left behind,
-// because they would run without the lock. If the lock was lost meanwhile, the verdict says so,
-// because the command may not have noticed.
-func (g *guard) ended(ch *child, end childEnd, name string) verdict {
-	v := verdict{end: end, started: true}
-	if !ch.gone() {
-		g.say("%s has ended and left processes behind; ending them", name)
+// handleExit handles a command that exited on its own. It terminates any processes that the command left behind,
+// which would otherwise run without the lock. If the lock was lost in the meantime, the result reports that, because
+// the command may not have noticed.
+func (g *supervisor) handleExit(ch *childProcess, status exitStatus, name string) runResult {
+	v := runResult{status: status, started: true}
+	if !ch.allExited() {
+		g.printf("%s has ended and left processes behind; ending them", name)
 		ch.terminate()
-		g.awaitEnd(ch, &end, name)
+		g.awaitExit(ch, &status, name)
 	}
-	if v.lost = g.lost(); v.lost != nil {
-		g.say("%s, as %s ended", g.whyLost(v.lost), name)
+	if v.lost = g.lossCause(); v.lost != nil {
+		g.printf("%s, as %s ended", g.describeLoss(v.lost), name)
 		g.startOnLost()()
 	}
 	return v
 }
 
-// awaitEnd waits until the command and all processes that it started are gone, and returns how the
-// command ended. end is nil while the command itself still runs. awaitEnd sends SIGKILL after
-// killAfter, or earlier if no time is left. It waits without a limit: a process that waits for a
-// disk or a network file system ignores SIGKILL, and may run later.
-func (g *guard) awaitEnd(ch *child, end *childEnd, name string) childEnd {
-	ticker := time.NewTicker(min(endPollEvery, g.margin/4))
+// awaitExit waits until the command and all of its descendants have exited, and returns the command's exit status.
+// status is nil if the command itself is still running. SIGKILL is sent after killAfter, or earlier if the deadline
+// is near. There is no timeout, because a process blocked on a disk or a network file system can survive SIGKILL and
+// run again later.
+func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string) exitStatus {
+	ticker := time.NewTicker(min(exitPollInterval, g.margin/4))
 	defer ticker.Stop()
-	began := time.Now()
+	start := time.Now()
 	var killed, reported time.Time
 	for {
-		if end != nil && ch.gone() {
-			return *end
+		if status != nil && ch.allExited() {
+			return *status
 		}
 		now := time.Now()
-		if killed.IsZero() && (now.Sub(began) >= g.killAfter || g.deadlineNear()) {
+		if killed.IsZero() && (now.Sub(start) >= g.killAfter || g.deadlineNear()) {
 			killed, reported = now, now
 		}
 		g.checkPermission(ch, name)
 		if !killed.IsZero() {
-			ch.kill() // at each tick, because the command may have been starting a process
-			if now.Sub(reported) >= unkillableEvery {
+			ch.kill() // on every tick, because the command may have been forking
+			if now.Sub(reported) >= unkillableReportInterval {
 				reported = now
-				g.say("%s, or something that it has started, is still running after SIGKILL: look at %s", name, ch.remaining())
+				g.printf("%s, or something that it has started, is still running after SIGKILL: look at %s", name, ch.describeRemaining())
 			}
 		}
 		select {
-		case e := <-ch.ended:
-			end = &e
+		case e := <-ch.exited:
+			status = &e
 		case s := <-g.c.signals:
-			g.asked = true
-			if end == nil {
+			g.stopRequested = true
+			if status == nil {
 				ch.signal(s)
 			}
 		case <-g.forwarded:
@@ -191,14 +191,14 @@ func (g *guard) awaitEnd(ch *child, end *childEnd, name string) childEnd {
 	}
 }
 
-// deadlineNear reports whether no time is left for SIGTERM. The safe deadline is near, or the lock
-// may already be granted to others.
-func (g *guard) deadlineNear() bool {
+// deadlineNear reports whether there is no time left for SIGTERM, because the safe deadline is near or the lock may
+// already have been granted to another client.
+func (g *supervisor) deadlineNear() bool {
 	return g.held.UntilDeadline() <= g.margin
 }
 
-// lost returns why the grant has ended; nil while it lasts.
-func (g *guard) lost() error {
+// lossCause returns the reason why the grant was lost, or nil if it is still held.
+func (g *supervisor) lossCause() error {
 	ctx := g.held.Context()
 	if ctx.Err() == nil {
 		return nil
@@ -206,52 +206,52 @@ func (g *guard) lost() error {
 	return context.Cause(ctx)
 }
 
-// whyLost returns the reason of a loss, for people. If the grant was lost while job control had
-// stopped this process, it says so. Otherwise it returns the function [whyLost].
-func (g *guard) whyLost(err error) string {
+// describeLoss is like the function [describeLoss], but also mentions if the grant was lost while this process was
+// suspended.
+func (g *supervisor) describeLoss(err error) string {
 	var lost *client.LostError
-	if g.suspended > 0 && errors.As(err, &lost) && lost.Reason == reasonDeadline {
+	if g.suspendedFor > 0 && errors.As(err, &lost) && lost.Reason == reasonDeadline {
 		return fmt.Sprintf("%s %s (token %d) is in doubt: nothing has renewed it while this job was suspended for %s",
-			lost.Kind, lost.Name, lost.Token, formatDuration(g.suspended))
+			lost.Kind, lost.Name, lost.Token, formatDuration(g.suspendedFor))
 	}
-	return whyLost(err)
+	return describeLoss(err)
 }
 
-// whyLost returns the reason of a loss, for people.
-func whyLost(err error) string {
+// describeLoss returns a human-readable reason for the loss of a grant.
+func describeLoss(err error) string {
 	if lost, ok := errors.AsType[*client.LostError](err); ok && lost.Reason == reasonDeadline {
 		return fmt.Sprintf("%s %s (token %d) is in doubt: it could not be renewed, and the deadline is near", lost.Kind,
 			lost.Name, lost.Token)
 	}
-	return plainError(err)
+	return errorText(err)
 }
 
-// remoteClients are programs that let a server or another machine work, and their commands that do so; nil means
-// all. The guard ends such a client, but not the work.
+// remoteClients maps programs that start work in a daemon or on another machine to the subcommands that do so; nil
+// means every invocation. The supervisor can terminate such a client, but not the work that it started.
 var remoteClients = map[string][]string{
 	"docker": {"run", "exec", "start", "compose"}, "podman": {"run", "exec", "start"}, "nerdctl": {"run", "exec", "start"},
 	"docker-compose": {"run", "exec", "up", "start"}, "kubectl": {"exec", "run"}, "ssh": nil,
 	"systemctl": {"start", "restart"}, "systemd-run": nil,
 }
 
-// worksElsewhere reports whether a command is such a client.
-func worksElsewhere(command []string) bool {
+// startsRemoteWork reports whether command matches an entry in remoteClients.
+func startsRemoteWork(command []string) bool {
 	starts, known := remoteClients[filepath.Base(command[0])]
 	return known && (starts == nil || slices.ContainsFunc(command[1:], func(word string) bool {
 		return slices.Contains(starts, word)
 	}))
 }
 
-// startOnLost starts the command of --on-lost. The result waits for its end. The command has until the safe
-// deadline, or killAfter if the lock may be free already. Then it is killed.
-func (g *guard) startOnLost() (wait func()) {
+// startOnLost starts the --on-lost command and returns a function that waits for it to exit. The command is killed at
+// the safe deadline or after killAfter, whichever is later.
+func (g *supervisor) startOnLost() (wait func()) {
 	if g.onLost == "" {
 		return func() {}
 	}
 	limit := max(g.killAfter, g.held.UntilDeadline())
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		runtime.LockOSThread() // see childAttributes
 		defer runtime.UnlockOSThread()
 		ctx, cancel := context.WithTimeout(context.Background(), limit)
@@ -259,20 +259,20 @@ func (g *guard) startOnLost() (wait func()) {
 		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", g.onLost)
 		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = g.c.stderr, g.c.stderr, childAttributes()
 		cmd.Cancel = func() error { return killGroup(cmd.Process) }
-		cmd.WaitDelay = endPollEvery
+		cmd.WaitDelay = exitPollInterval
 		err := cmd.Run()
 		switch {
 		case ctx.Err() != nil:
-			g.say("--on-lost was killed after %s: what it should stop may still run beside the next holder", formatDuration(limit))
+			g.printf("--on-lost was killed after %s: what it should stop may still run beside the next holder", formatDuration(limit))
 		case errors.As(err, new(*exec.Error)):
-			g.say("--on-lost cannot be run: %v", err)
+			g.printf("--on-lost cannot be run: %v", err)
 		}
 	}()
-	return func() { <-ended }
+	return func() { <-done }
 }
 
-// feedWatchdog sends pings to systemd's watchdog until ctx ends, if the watchdog is for this process.
-// `run` and `elect` send them only while no command runs that could.
+// feedWatchdog pings systemd's watchdog until ctx is done, if the watchdog is enabled for this process. `run` and
+// `elect` use it only while there is no running command to send the pings.
 func feedWatchdog(ctx context.Context, env environment) {
 	interval, err := strconv.Atoi(env["WATCHDOG_USEC"])
 	if pid := env["WATCHDOG_PID"]; err != nil || interval <= 0 || pid != "" && pid != strconv.Itoa(os.Getpid()) {
@@ -282,6 +282,6 @@ func feedWatchdog(ctx context.Context, env environment) {
 		_ = systemd.Notify("WATCHDOG=1") // if this fails, systemd restarts the service
 		return false
 	}
-	repeat(ctx, time.Duration(interval)*time.Microsecond/2, ping)
-	ping() // so that the command has a whole interval for its first one
+	pollUntil(ctx, time.Duration(interval)*time.Microsecond/2, ping)
+	ping() // give the command a full interval for its first ping
 }

@@ -9,75 +9,75 @@ import (
 	"time"
 )
 
-// waitingOnTerminal starts the program as a shell's job on a terminal, and puts it in line.
-func waitingOnTerminal(t *testing.T, args ...string) (*fakeSidecar, *process, *os.File, *fakeStream) {
+// queueOnTerminal starts the program as a shell job on a terminal and queues its request.
+func queueOnTerminal(t *testing.T, args ...string) (*fakeSidecar, *testProcess, *os.File, *fakeStream) {
 	t.Helper()
 	s := newFakeSidecar(t)
-	p, keyboard := onTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s, args...)
+	p, keyboard := startOnTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s, args...)
 	job, err := strconv.Atoi(p.out.await(t, `job (\d+)\n`)[1])
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.job = job
-	h := s.next(t)
-	h.say(`{"event":"queued","position":1,"lease":%q}`, h.lease)
+	p.jobPID = job
+	h := s.nextStream(t)
+	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
 	return s, p, keyboard, h
 }
 
-// awaitGone returns when the client has closed the stream.
-func (h *fakeStream) awaitGone(t *testing.T) {
+// awaitClosed waits until the client has closed the stream.
+func (h *fakeStream) awaitClosed(t *testing.T) {
 	t.Helper()
 	select {
-	case <-h.gone:
-	case <-time.After(soon):
+	case <-h.closed:
+	case <-time.After(testTimeout):
 		t.Fatal("the program still stands in line")
 	}
 }
 
-func TestRun_WaiterSuspended_LeavesTheLine(t *testing.T) {
+func TestRun_WaiterSuspended_LeavesQueue(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := waitingOnTerminal(t, append([]string{"run", "--lock", "nightly"}, sh("exit 6")...)...)
-	typed(t, keyboard, ctrlZ)
-	h.awaitGone(t)
-	awaitState(t, p.number(), 'T')
+	s, p, keyboard, h := queueOnTerminal(t, append([]string{"run", "--lock", "nightly"}, shellArgs("exit 6")...)...)
+	typeKeys(t, keyboard, ctrlZ)
+	h.awaitClosed(t)
+	awaitState(t, p.programPID(), 'T')
 	if len(s.streams) > 0 {
 		t.Error("the program stands in line while it is stopped")
 	}
 	p.signal(syscall.SIGCONT)
-	s.next(t).held(17, long, long)
-	close(s.released(t).answered)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
+	close(s.nextRelease(t).proceed)
 	p.wantExit(6)
 }
 
 func TestElect_LeaderSuspended_Resigns(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := waitingOnTerminal(t, "elect", "boss")
-	h.lead(17, long, long)
+	s, p, keyboard, h := queueOnTerminal(t, "elect", "boss")
+	h.grantLeadership(17, longTTL, longTTL)
 	p.out.await(t, "leading   boss  token 17")
-	typed(t, keyboard, ctrlZ)
+	typeKeys(t, keyboard, ctrlZ)
 	expectResign(t, s, h)
-	awaitState(t, p.number(), 'T')
+	awaitState(t, p.programPID(), 'T')
 	p.signal(syscall.SIGCONT)
-	s.next(t).lead(18, long, long)
+	s.nextStream(t).grantLeadership(18, longTTL, longTTL)
 	p.out.await(t, "leading   boss  token 18")
 }
 
-// suspendedPastDeadline suspends a job until the first deadline of its lock has passed, and has the
-// sidecar say something meanwhile.
-func suspendedPastDeadline(t *testing.T, said string) (*fakeSidecar, *process, *fakeStream) {
+// suspendPastDeadline suspends a job until its lock's initial deadline has passed. If event is not empty, the sidecar
+// sends it before the job is resumed.
+func suspendPastDeadline(t *testing.T, event string) (*fakeSidecar, *testProcess, *fakeStream) {
 	t.Helper()
 	const validFor = 3 * time.Second
-	s, p, keyboard, h := heldOnTerminal(t, validFor,
-		append([]string{"--kill-after", "100ms"}, sh(
+	s, p, keyboard, h := runOnTerminal(t, validFor,
+		append([]string{"--kill-after", "100ms"}, shellArgs(
 			`echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...))
 	p.out.await(t, "ready")
-	typed(t, keyboard, ctrlZ)
-	awaitState(t, p.number(), 'T')
-	awaitState(t, p.pid(), 'T')
+	typeKeys(t, keyboard, ctrlZ)
+	awaitState(t, p.programPID(), 'T')
+	awaitState(t, p.commandPID(), 'T')
 	<-time.After(validFor)
-	if said != "" {
-		h.say("%s", said)
-		h.say("") // is taken once the line before it has been sent
+	if event != "" {
+		h.send("%s", event)
+		h.send("") // returns only after the previous line has been written
 	}
 	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -86,14 +86,14 @@ func suspendedPastDeadline(t *testing.T, said string) (*fakeSidecar, *process, *
 	return s, p, h
 }
 
-func TestSuspendedJob_LockRenewed_GoesOn(t *testing.T) {
+func TestSuspendedJob_LockRenewed_Resumes(t *testing.T) {
 	t.Parallel()
-	s, p, h := suspendedPastDeadline(t, `{"event":"alive","valid_for_ms":20000}`)
+	s, p, h := suspendPastDeadline(t, `{"event":"alive","valid_for_ms":20000}`)
 	expectRelease(t, s, h, p)
 	p.wantExit(8)
 }
 
-func TestSuspendedJob_LockLost_SaysWhy(t *testing.T) {
+func TestSuspendedJob_LockLost_PrintsReason(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct{ said, why string }{
 		"forced":       {`{"event":"lost","reason":"forced","why":"stuck since noon"}`, "is lost: forced: stuck since noon"},
@@ -102,12 +102,12 @@ func TestSuspendedJob_LockLost_SaysWhy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, p, _ := suspendedPastDeadline(t, tc.said)
+			s, p, _ := suspendPastDeadline(t, tc.said)
 			if tc.said == "" || strings.Contains(tc.said, "forced") {
-				close(s.released(t).answered)
+				close(s.nextRelease(t).proceed)
 			}
 			p.wantExit(ExitLost)
-			p.out.await(t, tc.why) // the terminal may be read late
+			p.out.await(t, tc.why) // the terminal's output may arrive late
 		})
 	}
 }

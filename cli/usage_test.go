@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func TestUsage_Mistake_IsNamedBeforeAnythingIsAsked(t *testing.T) {
+func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 	lock := func(args ...string) []string { return append([]string{"run", "--lock", "a"}, args...) }
 	for _, c := range []struct {
 		name string
@@ -80,14 +80,14 @@ func TestUsage_Mistake_IsNamedBeforeAnythingIsAsked(t *testing.T) {
 			if first, rest, _ := strings.Cut(out.stderr, "\n"); rest != "" || strings.Count(first, "--help") > 1 {
 				t.Errorf("more than one line or one piece of advice:\n%s", out.stderr)
 			}
-			if asked := s.queries(); len(asked) > 0 {
+			if asked := s.requests(); len(asked) > 0 {
 				t.Errorf("asked %v", asked)
 			}
 		})
 	}
 }
 
-func TestSources_SpokenFlag_IgnoresVariable(t *testing.T) {
+func TestEnv_CommandLineOnlyFlag_IgnoresVariable(t *testing.T) {
 	out := invoke(t, []string{"SIDELOCK_FORCE=true", "SIDELOCK_TOKEN=7", "SIDELOCK_REASON=x"}, "release", "a")
 	if out.code != ExitUsage {
 		t.Errorf("exit code %d", out.code)
@@ -95,7 +95,7 @@ func TestSources_SpokenFlag_IgnoresVariable(t *testing.T) {
 	mustContain(t, out.stderr, `required flag(s) "force" not set`, "environment variable SIDELOCK_FORCE is not known")
 }
 
-func TestSources_VariablesOfARun_AreKnown(t *testing.T) {
+func TestEnv_VariablesSetByRun_CauseNoWarning(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks", 200, `{"locks":[],"next":null}`)
 	out := invoke(t, []string{"SIDELOCK_SERVER=" + s.URL, "SIDELOCK_LOCK=a", "SIDELOCK_ELECTION=b"}, "locks")
@@ -104,7 +104,7 @@ func TestSources_VariablesOfARun_AreKnown(t *testing.T) {
 	}
 }
 
-func TestHelp_Usage_ShowsPlaceOfCommand(t *testing.T) {
+func TestHelp_UsageLine_ShowsArguments(t *testing.T) {
 	for command, usage := range map[string]string{
 		"run": "Usage: sidelock run --lock NAME [flags] -- CMD…\n", "elect": "Usage: sidelock elect NAME [flags] [-- CMD…]\n",
 		"show": "Usage: sidelock show NAME [flags]\n", "locks": "Usage: sidelock locks [flags]\n",
@@ -117,8 +117,8 @@ func TestHelp_Usage_ShowsPlaceOfCommand(t *testing.T) {
 	}
 }
 
-// leaves returns the commands that have flags of their own, in the order of --help.
-func leaves(root *cobra.Command) (all []*cobra.Command) {
+// leafCommands returns the commands that have their own flags, in the order of --help.
+func leafCommands(root *cobra.Command) (all []*cobra.Command) {
 	for _, command := range root.Commands() {
 		if command.Name() == "value" {
 			all = append(all, command.Commands()...)
@@ -129,13 +129,13 @@ func leaves(root *cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
-// TestHelp_EveryCommand_FitsTerminal checks also that each way to ask for help has the same answer.
+// TestHelp_EveryCommand_FitsTerminal also checks that all ways of requesting help print the same text.
 func TestHelp_EveryCommand_FitsTerminal(t *testing.T) {
-	for _, command := range append(leaves(Command()), Command()) {
+	for _, command := range append(leafCommands(Command()), Command()) {
 		name := strings.Fields(command.CommandPath())[1:]
 		help := invoke(t, nil, append(name, "--help")...).stdout
 		for line := range strings.Lines(help) {
-			if utf8.RuneCountInString(line) > helpWidth+1 { // with its end
+			if utf8.RuneCountInString(line) > helpWidth+1 { // including the newline
 				t.Errorf("%s --help has a line of more than %d columns:\n%s", name, helpWidth, line)
 			}
 		}

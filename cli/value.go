@@ -28,50 +28,50 @@ In a command of sidelock run, these lines need no name and no token. After the
 lock is lost, set writes nothing and exits with 76. If a response is lost and the
 value may have been written, it exits with 74.`
 
-// valueFlags has the flags of the commands for one value.
+// valueFlags holds the flags of the commands that operate on a single value.
 type valueFlags struct {
 	Lock string `flag:"lock" placeholder:"NAME" help:"Name of the lock. Default: the one that this command runs under."`
-	connection
+	clientFlags
 }
 
-// check completes and checks the name of the lock.
-func (v *valueFlags) check(c *call) error {
-	above := c.locksAbove()
+// check defaults the lock name to that of the enclosing grant and validates it.
+func (v *valueFlags) check(c *invocation) error {
+	enclosing := c.enclosingLocks()
 	switch {
 	case v.Lock != "":
 		return c.checkName("lock", v.Lock)
-	case len(above) == 0:
-		return c.fault("lock", "is missing: write --lock NAME")
-	case len(above) > 1:
-		return c.fault("lock", "is missing: this command runs under several locks, %s", strings.Join(above, " and "))
+	case len(enclosing) == 0:
+		return c.flagError("lock", "is missing: write --lock NAME")
+	case len(enclosing) > 1:
+		return c.flagError("lock", "is missing: this command runs under several locks, %s", strings.Join(enclosing, " and "))
 	}
-	v.Lock = above[0]
+	v.Lock = enclosing[0]
 	return c.checkName("lock", v.Lock)
 }
 
-// locksAbove returns the names of the grant that this process runs under.
-func (c *call) locksAbove() []string {
+// enclosingLocks returns the resource names of the innermost grant that this process runs under.
+func (c *invocation) enclosingLocks() []string {
 	return strings.FieldsFunc(cmp.Or(c.env[lockVar], c.env[electionVar]), func(r rune) bool { return r == ',' })
 }
 
-// admin returns a client that waits for a sidecar which restarts, as a job can.
-func (v *valueFlags) admin(m *messages) (*admin.Admin, error) {
-	cl, err := v.waitingClient(m, client.WithRetryFor(sidecarWithin))
+// admin returns a client that waits for a restarting sidecar, since the job can outlive the restart.
+func (v *valueFlags) admin(m *progressReporter) (*admin.Admin, error) {
+	cl, err := v.retryingClient(m, client.WithRetryFor(sidecarWaitTimeout))
 	return admin.New(cl), err
 }
 
-// getValueCommand is `sidelock value get`.
+// getValueCommand implements `sidelock value get`.
 type getValueCommand struct {
 	valueFlags
 	outputFlag
 }
 
-// Run prints the bare value, or nothing if there is none.
-func (g *getValueCommand) Run(ctx context.Context, c *call) error {
+// Run prints the raw value, or nothing if there is none.
+func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
 	if err := g.check(c); err != nil {
 		return err
 	}
-	m := newMessages(c, nil)
+	m := newProgressReporter(c, nil)
 	defer m.out.flush()
 	cl, err := g.admin(m)
 	if err != nil {
@@ -85,50 +85,50 @@ func (g *getValueCommand) Run(ctx context.Context, c *call) error {
 		c.out.json(v)
 	case v != nil:
 		c.out.write(string(v.Data()))
-		if c.host.terminal(c.stdout) {
+		if c.host.isTerminal(c.stdout) {
 			c.out.write("\n")
 		}
 	}
 	return nil
 }
 
-// writeFlags has the flags of the commands that change a value.
+// writeFlags holds the flags of the commands that modify a value.
 type writeFlags struct {
 	valueFlags
 	Token   uint64 `flag:"token" placeholder:"T" help:"Write only while the grant with this fencing token holds the lock. Default: that of the grant that this command runs under."`
 	Version uint64 `flag:"version" placeholder:"N" help:"Write only if the value has this version; 0: if there is none. value list shows versions."`
 }
 
-// write makes a change under the conditions of the flags.
-func (w *writeFlags) write(ctx context.Context, c *call, change func(*admin.Admin, admin.Condition) error) error {
+// write calls change with the conditions given by the flags.
+func (w *writeFlags) write(ctx context.Context, c *invocation, change func(*admin.Admin, admin.Condition) error) error {
 	if c.isSet("token") && w.Token == 0 {
-		return c.fault("token", "0 is no fencing token: those are whole numbers from 1")
+		return c.flagError("token", "0 is no fencing token: those are whole numbers from 1")
 	}
 	var err error
 	if w.Token == 0 {
-		if w.Token, err = c.tokenAbove(w.Lock); err != nil {
+		if w.Token, err = c.enclosingToken(w.Lock); err != nil {
 			return err
 		}
 	}
-	m := newMessages(c, nil)
+	m := newProgressReporter(c, nil)
 	defer m.out.flush()
 	cl, err := w.admin(m)
 	if err != nil {
 		return err
 	}
-	only := admin.Condition{Token: w.Token, Version: &w.Version}
-	err = change(cl, only)
+	cond := admin.Condition{Token: w.Token, Version: &w.Version}
+	err = change(cl, cond)
 	unknown := errors.Is(err, client.ErrOutcomeUnknown)
 	// Without --version any version may be replaced, but each request names one, so that a delayed copy
 	// cannot undo a later change. Only a holder repeats a write that may have succeeded: without a token,
 	// the conflicting version may belong to another client that has already seen ours.
 	for !c.isSet("version") && errorCode(err) == api.ValueChanged && (!unknown || w.Token != 0) {
 		rejected, _ := errors.AsType[*client.Error](err)
-		if rejected.Version == *only.Version {
+		if rejected.Version == *cond.Version {
 			break
 		}
-		only.Version = &rejected.Version
-		err = change(cl, only)
+		cond.Version = &rejected.Version
+		err = change(cl, cond)
 		unknown = unknown || errors.Is(err, client.ErrOutcomeUnknown)
 	}
 	return w.explainError(c, err, unknown)
@@ -136,7 +136,7 @@ func (w *writeFlags) write(ctx context.Context, c *call, change func(*admin.Admi
 
 // explainError maps the result of a write to a message and an exit code. unknown reports whether any attempt
 // may have taken effect.
-func (w *writeFlags) explainError(c *call, err error, unknown bool) error {
+func (w *writeFlags) explainError(c *invocation, err error, unknown bool) error {
 	switch {
 	case err == nil:
 		return nil
@@ -159,13 +159,13 @@ func (w *writeFlags) explainError(c *call, err error, unknown bool) error {
 	return err
 }
 
-// tokenAbove returns the fencing token of the grant of a lock that this process runs under; 0 if there is none.
-func (c *call) tokenAbove(lock string) (uint64, error) {
+// enclosingToken returns the fencing token with which an enclosing command holds the lock, or 0 if there is none.
+func (c *invocation) enclosingToken(lock string) (uint64, error) {
 	text := ""
-	if slices.Contains(c.locksAbove(), lock) {
+	if slices.Contains(c.enclosingLocks(), lock) {
 		text = cmp.Or(c.env[tokenVar], "missing")
 	}
-	for _, held := range strings.Fields(c.env[heldVar]) { // also those around the innermost command
+	for _, held := range strings.Fields(c.env[heldVar]) { // includes the outer grants
 		if parts := strings.Split(held, "/"); text == "" && len(parts) == 3 && parts[1] == lock {
 			text = parts[2]
 		}
@@ -181,14 +181,14 @@ func (c *call) tokenAbove(lock string) (uint64, error) {
 	return token, nil
 }
 
-// setValueCommand is `sidelock value set VALUE`.
+// setValueCommand implements `sidelock value set VALUE`.
 type setValueCommand struct {
 	Value string
 	writeFlags
 }
 
 // Run writes the value. It prints nothing, because scripts call it often.
-func (s *setValueCommand) Run(ctx context.Context, c *call) error {
+func (s *setValueCommand) Run(ctx context.Context, c *invocation) error {
 	if err := s.check(c); err != nil {
 		return err
 	}
@@ -196,97 +196,97 @@ func (s *setValueCommand) Run(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	return s.write(ctx, c, func(cl *admin.Admin, only admin.Condition) error {
-		_, err := cl.PutValue(ctx, s.Lock, data, only)
+	return s.write(ctx, c, func(cl *admin.Admin, cond admin.Condition) error {
+		_, err := cl.PutValue(ctx, s.Lock, data, cond)
 		return err
 	})
 }
 
-// data returns the argument, or the standard input for -. It refuses an empty value: the program before a
-// pipe may have failed.
-func (s *setValueCommand) data(c *call) ([]byte, error) {
+// data returns the argument, or the contents of standard input if the argument is "-". An empty value is rejected,
+// because it may mean that an earlier program in the pipeline failed.
+func (s *setValueCommand) data(c *invocation) ([]byte, error) {
 	data := []byte(s.Value)
 	if s.Value == "-" {
 		var err error
-		if data, err = io.ReadAll(io.LimitReader(c.stdin, lease.MaxDataBytes+1)); err != nil {
+		if data, err = io.ReadAll(io.LimitReader(c.stdin, lease.MaxLockValueBytes+1)); err != nil {
 			return nil, err
 		}
 	}
 	if len(data) == 0 {
 		return nil, usageError("the value is empty, and nothing was written; to delete it, use `sidelock value delete`")
 	}
-	if f := lease.ValidData(string(data)); f != nil {
-		return nil, usageError(fmt.Sprintf("the value has more than %d bytes, which is the limit", lease.MaxDataBytes))
+	if f := lease.ValidateLockValue(string(data)); f != nil {
+		return nil, usageError(fmt.Sprintf("the value has more than %d bytes, which is the limit", lease.MaxLockValueBytes))
 	}
 	return data, nil
 }
 
-// deleteValueCommand is `sidelock value delete`.
+// deleteValueCommand implements `sidelock value delete`.
 type deleteValueCommand struct{ writeFlags }
 
 // Run deletes the value.
-func (d *deleteValueCommand) Run(ctx context.Context, c *call) error {
+func (d *deleteValueCommand) Run(ctx context.Context, c *invocation) error {
 	if err := d.check(c); err != nil {
 		return err
 	}
-	return d.write(ctx, c, func(cl *admin.Admin, only admin.Condition) error {
-		return cl.DeleteValue(ctx, d.Lock, only)
+	return d.write(ctx, c, func(cl *admin.Admin, cond admin.Condition) error {
+		return cl.DeleteValue(ctx, d.Lock, cond)
 	})
 }
 
-// valuesFlags has the flags of the commands that read many values.
-type valuesFlags struct {
+// valueListFlags holds the flags of the commands that read many values.
+type valueListFlags struct {
 	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Only names with this prefix."`
-	connection
+	clientFlags
 }
 
-func (v *valuesFlags) read(ctx context.Context, c *call) ([]api.Value, error) {
+func (v *valueListFlags) read(ctx context.Context, c *invocation) ([]api.Value, error) {
 	cl, err := v.connect(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	all := []api.Value{}
+	values := []api.Value{}
 	for value, err := range cl.Values(ctx, admin.ListOptions{Prefix: v.Prefix}) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, value)
+		values = append(values, value)
 	}
-	return all, nil
+	return values, nil
 }
 
-// listValuesCommand is `sidelock value list`.
+// listValuesCommand implements `sidelock value list`.
 type listValuesCommand struct {
-	valuesFlags
+	valueListFlags
 	outputFlag
 }
 
-// Run prints a table of values. It shows the beginning of each one.
-func (l *listValuesCommand) Run(ctx context.Context, c *call) error {
-	all, err := l.read(ctx, c)
+// Run prints a table of values, truncating long ones.
+func (l *listValuesCommand) Run(ctx context.Context, c *invocation) error {
+	values, err := l.read(ctx, c)
 	if err != nil {
 		return err
 	}
 	if l.json() {
-		c.out.json(api.ValueList{Values: all})
+		c.out.json(api.ValueList{Values: values})
 		return nil
 	}
-	if len(all) == 0 {
+	if len(values) == 0 {
 		c.out.line("no lock has a value")
 		return nil
 	}
 	now := time.Now()
 	rows := [][]string{{"LOCK", "VALUE", "BYTES", "VERSION", "WRITTEN"}}
-	for _, v := range all {
+	for _, v := range values {
 		text := []rune(strings.ToValidUTF8(string(v.Data()), "\uFFFD"))
-		if len(text) > shownOfValue {
-			text = append(text[:shownOfValue], '…')
+		if len(text) > valuePreviewLen {
+			text = append(text[:valuePreviewLen], '…')
 		}
-		rows = append(rows, []string{v.Name, string(text), fmt.Sprint(v.Size), token(v.Version), c.formatTime(v.WrittenAt, now)})
+		rows = append(rows, []string{v.Name, string(text), fmt.Sprint(v.Size), formatToken(v.Version), c.formatTime(v.WrittenAt, now)})
 	}
 	c.out.table(rows)
 	return nil
 }
 
-// shownOfValue is how many characters of a value a table shows.
-const shownOfValue = 40
+// valuePreviewLen is the number of characters of a value that the table shows.
+const valuePreviewLen = 40

@@ -14,15 +14,15 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// exportCommand is `sidelock value export`.
-type exportCommand struct{ valuesFlags }
+// exportCommand implements `sidelock value export`.
+type exportCommand struct{ valueListFlags }
 
-// Run prints the values in the format of `sidelock value list --output json`. It omits ephemeral ones, which would
+// Run prints the values in the format of `sidelock value list --output json`. It omits ephemeral values, which would
 // become permanent without their sessions.
-func (e *exportCommand) Run(ctx context.Context, c *call) error {
-	all, err := e.read(ctx, c)
+func (e *exportCommand) Run(ctx context.Context, c *invocation) error {
+	values, err := e.read(ctx, c)
 	if err == nil {
-		c.out.json(api.ValueList{Values: slices.DeleteFunc(all, isEphemeral)})
+		c.out.json(api.ValueList{Values: slices.DeleteFunc(values, isEphemeral)})
 	}
 	return err
 }
@@ -37,14 +37,14 @@ const importHelp = `Write the values of an export, which come from the standard 
 A value that was written after the one in the export stays, unless --overwrite
 is given.`
 
-// importCommand is `sidelock value import`.
+// importCommand implements `sidelock value import`.
 type importCommand struct {
 	Overwrite bool `flag:"overwrite" help:"Also replace values that were written after those in the export."`
-	connection
+	clientFlags
 }
 
-// Run checks all values before it writes the first one.
-func (i *importCommand) Run(ctx context.Context, c *call) error {
+// Run validates all values before it writes any.
+func (i *importCommand) Run(ctx context.Context, c *invocation) error {
 	var export api.ValueList
 	decoder := json.NewDecoder(c.stdin)
 	err := decoder.Decode(&export)
@@ -55,7 +55,7 @@ func (i *importCommand) Run(ctx context.Context, c *call) error {
 		if v.Value == nil && v.Base64 == nil {
 			err = errors.Join(err, fmt.Errorf("%s has no value", v.Name))
 		}
-		if f := cmp.Or(lease.ValidName(v.Name), lease.ValidData(string(v.Data()))); f != nil {
+		if f := cmp.Or(lease.ValidateName(v.Name), lease.ValidateLockValue(string(v.Data()))); f != nil {
 			err = errors.Join(err, errors.New(f.Detail))
 		}
 	}
@@ -74,7 +74,7 @@ func (i *importCommand) Run(ctx context.Context, c *call) error {
 		wrote, err := i.write(ctx, cl, &v)
 		switch {
 		case errors.Is(err, client.ErrOutcomeUnknown):
-			return unknownOutcome("%s: %s; %s written before it; repeat the command to continue", v.Name, plainError(err),
+			return unknownOutcome("%s: %s; %s written before it; repeat the command to continue", v.Name, errorText(err),
 				plural(written, "value"))
 		case err != nil:
 			return fmt.Errorf("%s: %w; %s written before, and the same command goes on from there", v.Name, err,
@@ -90,21 +90,21 @@ func (i *importCommand) Run(ctx context.Context, c *call) error {
 	return nil
 }
 
-// write writes a value. It returns false if that is newer here.
+// write imports one value. It returns false if it kept the existing value because that one is newer.
 func (i *importCommand) write(ctx context.Context, cl *admin.Admin, v *api.Value) (bool, error) {
 	for {
-		here, err := cl.GetValue(ctx, v.Name)
+		existing, err := cl.GetValue(ctx, v.Name)
 		if err != nil {
 			return false, err
 		}
-		now := orZero(here)
-		if here != nil && string(now.Data()) == string(v.Data()) && now.Flags == v.Flags {
-			return true, nil // as after an import that was interrupted
+		current := orZero(existing)
+		if existing != nil && string(current.Data()) == string(v.Data()) && current.Flags == v.Flags {
+			return true, nil // already there, as after an interrupted import
 		}
-		if here != nil && !now.WrittenAt.Before(v.WrittenAt) && !i.Overwrite {
+		if existing != nil && !current.WrittenAt.Before(v.WrittenAt) && !i.Overwrite {
 			return false, nil
 		}
-		_, err = cl.RestoreValue(ctx, v, admin.Condition{Version: &now.Version})
+		_, err = cl.RestoreValue(ctx, v, admin.Condition{Version: &current.Version})
 		if errorCode(err) != api.ValueChanged {
 			return err == nil, err
 		}

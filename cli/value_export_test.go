@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Consul's lock clients reject a key with other flags, and Patroni never fails over while a leader key exists.
+// Consul's lock clients reject a key with different flags, and Patroni never fails over while a leader key exists.
 func TestValueExportImport_ConsulKeys_KeepsFlagsAndOmitsEphemeral(t *testing.T) {
 	t.Parallel()
 	const flags = "16210313421097356768"
@@ -30,14 +30,14 @@ func TestValueExportImport_ConsulKeys_KeepsFlagsAndOmitsEphemeral(t *testing.T) 
 		}
 	}))
 	defer s.Close()
-	v := &valued{t: t, url: fakeSidecar{Server: s}}
-	export, _ := v.value("", ExitOK, "export")
+	v := &valueFixture{t: t, server: fakeSidecar{Server: s}}
+	export, _ := v.run("", ExitOK, "export")
 	if strings.Contains(export, "leader") {
 		t.Errorf("exported an ephemeral value: %s", export)
 	}
-	list, _ := v.value("", ExitOK, "list", "--output", "json")
+	list, _ := v.run("", ExitOK, "list", "--output", "json")
 	for _, input := range []string{export, list} {
-		v.value(input, ExitOK, "import")
+		v.run(input, ExitOK, "import")
 		if got := <-writes; got != "/v1/values/semaphore "+flags || len(writes) > 0 {
 			t.Errorf("wrote %s, and %d more", got, len(writes))
 		}

@@ -4,8 +4,8 @@ import (
 	"github.com/sidelock/sidelock/internal/version"
 )
 
-// versionCommand is `sidelock version`.
+// versionCommand implements `sidelock version`.
 type versionCommand struct{}
 
-// Run prints what the binary was built from.
-func (*versionCommand) Run(call *call) error { return version.Get().Print(call.stdout) }
+// Run prints the build information.
+func (*versionCommand) Run(c *invocation) error { return version.Get().Print(c.stdout) }

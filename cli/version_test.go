@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A program that is linked with the C library does not start on systems with an older one, or without it.
+// A binary linked against the C library does not start on systems that have an older version or none.
 func TestMakefile_Build_LinksNoCLibrary(t *testing.T) {
 	makefile, err := os.ReadFile("../Makefile")
 	if err != nil {
@@ -17,6 +17,6 @@ func TestMakefile_Build_LinksNoCLibrary(t *testing.T) {
 	}
 }
 
-func TestVersionSaysWhatTheBinaryWasBuiltFrom(t *testing.T) {
+func TestVersion_PrintsBuildInfo(t *testing.T) {
 	mustContain(t, invoke(t, nil, "version").stdout, "sidelock ", "go ")
 }

@@ -11,23 +11,23 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
-// watchCommand is `sidelock watch`.
+// watchCommand implements `sidelock watch`.
 type watchCommand struct {
 	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Only names with this prefix."`
 	Kind   string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"Only lock or election. Default: both."`
 	After  string `flag:"after" placeholder:"ID" help:"Continue after the event with this ID, which --output json shows."`
-	connection
+	clientFlags
 	outputFlag
 }
 
-// Run prints the present state and then each event, until a signal.
-func (w *watchCommand) Run(ctx context.Context, c *call) error {
+// Run prints the current state and then each event, until it receives a signal.
+func (w *watchCommand) Run(ctx context.Context, c *invocation) error {
 	o := admin.EventsOptions{Prefix: w.Prefix, After: w.After, Kind: client.Kind(w.Kind)}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	m := newMessages(c, giveUp)
+	m := newProgressReporter(c, giveUp)
 	defer m.out.flush()
-	cl, err := w.waitingClient(m)
+	cl, err := w.retryingClient(m)
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (w *watchCommand) Run(ctx context.Context, c *call) error {
 		if err != nil {
 			return err
 		}
-		m.succeeded()
+		m.recordSuccess()
 		switch {
 		case w.json():
 			c.out.write(string(e.Raw) + "\n")
@@ -48,30 +48,30 @@ func (w *watchCommand) Run(ctx context.Context, c *call) error {
 			return nil
 		}
 	}
-	if cause := context.Cause(ctx); !errors.As(cause, new(*interrupted)) {
-		return cause // there is no sidecar
+	if cause := context.Cause(ctx); !errors.As(cause, new(*signalError)) {
+		return cause // no sidecar was found
 	}
 	return nil
 }
 
-// printState prints the locks and elections in use, as their lists do. The state may come in
+// printState prints the active locks and elections in the format of the list commands. The state may arrive in
 // several parts.
 func printState(p *printer, e admin.Event) {
-	var locks, elections []*entry
+	var locks, elections []*resourceView
 	for _, l := range e.Locks {
-		locks = append(locks, lockEntry(l))
+		locks = append(locks, lockView(l))
 	}
 	for _, l := range e.Elections {
-		elections = append(elections, electionEntry(l))
+		elections = append(elections, electionView(l))
 	}
-	printEntries(p, locks)
-	printEntries(p, elections)
+	printResources(p, locks)
+	printResources(p, elections)
 	if !e.More {
 		p.line("this was the state at index %d; changes follow", e.Index)
 	}
 }
 
-// printEvent prints one line in columns. The last one has no fixed width.
+// printEvent prints an event as one line of columns. The last column has no fixed width.
 func printEvent(p *printer, at string, e admin.Event) {
 	var parts []string
 	if e.Owner != "" {
@@ -95,5 +95,5 @@ func printEvent(p *printer, at string, e admin.Event) {
 	if e.Why != "" {
 		parts = append(parts, "because: "+e.Why)
 	}
-	p.line("%-8s  %-13s  %-8s  %s  %s", at, safe(e.Event), e.Kind, safe(e.Name), safe(strings.Join(parts, ", ")))
+	p.line("%-8s  %-13s  %-8s  %s  %s", at, sanitize(e.Event), e.Kind, sanitize(e.Name), sanitize(strings.Join(parts, ", ")))
 }

@@ -21,11 +21,11 @@ var eventLines = strings.Join([]string{
 
 func oneLine(json string) string { return strings.ReplaceAll(json, "\n", "") }
 
-func TestWatchPrintsWhatIsAndThenWhatHappens(t *testing.T) {
+func TestWatch_PrintsStateThenEvents(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.on("GET /v1/events", 200, eventLines)
-	p := start(t, s, "watch", "--kind", "lock", "--prefix", "n", "--after", "900.1")
+	p := startSidelock(t, s, "watch", "--kind", "lock", "--prefix", "n", "--after", "900.1")
 	p.out.await(t, "because: stuck\n")
 	p.signal(syscall.SIGINT)
 	p.wantExit(ExitOK)
@@ -41,20 +41,20 @@ func TestWatchPrintsWhatIsAndThenWhatHappens(t *testing.T) {
 		2026-01-05 03:14:00  value_changed  election  boss  web-0, token 48, value 10.0.0.9:80
 		2026-01-05 03:15:00  forced         lock      nightly  web-0, token 42, because: stuck
 	`)
-	if asked := s.queries()[0]; !strings.Contains(asked, "kind=lock") || !strings.Contains(asked, "prefix=n") ||
+	if asked := s.requests()[0]; !strings.Contains(asked, "kind=lock") || !strings.Contains(asked, "prefix=n") ||
 		!strings.Contains(asked, "after=900.1") {
 		t.Errorf("asked %s", asked)
 	}
 }
 
-func TestWatchInJSONIsTheStreamOfTheAPI(t *testing.T) {
+func TestWatch_JSON_MatchesAPIStream(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.on("GET /v1/events", 200, eventLines)
-	p := start(t, s, "watch", "--output", "json")
+	p := startSidelock(t, s, "watch", "--output", "json")
 	p.out.await(t, `"why":"stuck"\}\n`)
 	p.signal(syscall.SIGTERM)
-	p.exit()
+	p.awaitExit()
 	for _, part := range []string{
 		`{"event":"granted","id":"915.1","kind":"lock","name":"deploy","owner":"web-0","token":43,"at":"2026-01-05T03:12:05Z","waited_ms":1200}`,
 		`{"event":"left","id":"918.1","kind":"lock","name":"deploy","owner":"web-1","token":null,"at":"2026-01-05T03:13:06Z","reason":"disconnected"}`,

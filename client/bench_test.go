@@ -9,11 +9,10 @@ import (
 	"testing"
 )
 
-// stub is a sidecar that grants every lock at once. Like a real one, it ends a hold stream after
-// the release.
-type stub struct{ holds sync.Map } // lease: a channel that is closed at the release
+// stubSidecar grants every lock immediately. Like a real sidecar, it closes a hold stream after the release.
+type stubSidecar struct{ holds sync.Map } // lease ID to a channel that is closed on release
 
-func (s *stub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *stubSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	lease := r.Header.Get(leaseHeader)
 	if r.Method == http.MethodDelete {
@@ -35,10 +34,9 @@ func (s *stub) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// BenchmarkLock shows what a program spends on acquiring and releasing a lock. The stub's work is
-// in the figures too.
+// BenchmarkLock measures the client-side cost of acquiring and releasing a lock. The results include the stub's work.
 func BenchmarkLock(b *testing.B) {
-	server := httptest.NewServer(&stub{})
+	server := httptest.NewServer(&stubSidecar{})
 	defer server.Close()
 	c, err := New(server.URL)
 	if err != nil {

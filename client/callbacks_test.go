@@ -7,42 +7,41 @@ import (
 	"time"
 )
 
-// TestOnRetry_Blocks_LockIsResumed has a function that never returns, as log.Print does if nobody reads
-// the log.
+// The callback never returns, like log.Print when its output is not being read.
 func TestOnRetry_Blocks_LockIsResumed(t *testing.T) {
 	t.Parallel()
-	in(t, func(t *testing.T, s *sidecar) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		goOn := make(chan struct{})
 		defer close(goOn)
-		h, stream := s.holding(background, s.client(WithOnRetry(func(error) { <-goOn })), LockOptions{})
+		h, stream := s.acquireLock(background, s.newClient(WithOnRetry(func(error) { <-goOn })), LockOptions{})
 		for range 3 {
 			time.Sleep(5 * time.Second)
 			s.down.Store(true)
 			stream.abort()
 			time.Sleep(time.Second)
 			s.down.Store(false)
-			stream = s.next("POST /v1/locks/nightly/hold")
-			stream.held(7, 15000)
+			stream = s.expect("POST /v1/locks/nightly/hold")
+			stream.sendHeld(7, 15000)
 		}
 		wantAlive(t, h.Context())
-		s.letGo(h)
+		s.releaseLock(h)
 	})
 }
 
-// TestOnQueued_IsSlow_LockReturnsAfterIt: the program may close what the function uses.
-func TestOnQueued_IsSlow_LockReturnsAfterIt(t *testing.T) {
+// Once Lock returns, the program may close resources that the callback uses.
+func TestOnQueued_Slow_LockWaitsForCallback(t *testing.T) {
 	t.Parallel()
-	in(t, func(t *testing.T, s *sidecar) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		var told []int
-		a := s.begin(s.client(), LockOptions{OnQueued: func(n int) {
+		a := s.startLock(s.newClient(), LockOptions{OnQueued: func(n int) {
 			time.Sleep(time.Second)
 			told = append(told, n)
 		}})
-		stream := s.next("POST /v1/locks/nightly/hold")
+		stream := s.expect("POST /v1/locks/nightly/hold")
 		for position := 4; position > 0; position-- {
-			stream.queued(position)
+			stream.sendQueued(position)
 		}
-		stream.held(7, 15000)
+		stream.sendHeld(7, 15000)
 		time.Sleep(3 * time.Second)
 		h, err := a.result(t)
 		if err != nil {
@@ -52,21 +51,21 @@ func TestOnQueued_IsSlow_LockReturnsAfterIt(t *testing.T) {
 			t.Errorf("told %v, want the first and the latest position", told)
 		}
 		wantAlive(t, h.Context())
-		s.letGo(h)
+		s.releaseLock(h)
 	})
 }
 
-// TestOnQueued_Blocks_QueueIsLeft: otherwise the lock could be granted to a call that is over.
-func TestOnQueued_Blocks_QueueIsLeft(t *testing.T) {
+// Otherwise the lock could be granted to a call that has been canceled.
+func TestOnQueued_Blocks_CanceledLockLeavesQueue(t *testing.T) {
 	t.Parallel()
-	in(t, func(t *testing.T, s *sidecar) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		goOn := make(chan struct{})
-		a := s.begin(s.client(), LockOptions{OnQueued: func(int) { <-goOn }})
-		stream := s.next("POST /v1/locks/nightly/hold")
-		stream.queued(1)
+		a := s.startLock(s.newClient(), LockOptions{OnQueued: func(int) { <-goOn }})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		stream.sendQueued(1)
 		a.cancel(nil)
 		synctest.Wait()
-		if !stream.gone() {
+		if !stream.isClosed() {
 			t.Error("the call is still in the queue")
 		}
 		close(goOn)

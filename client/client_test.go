@@ -18,37 +18,37 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-func TestAddressesAreChecked(t *testing.T) {
+func TestNew_ValidatesAddress(t *testing.T) {
 	for base, want := range map[string]string{
 		"http://localhost:5625": "http://localhost:5625", "http://127.0.0.1:1/": "http://127.0.0.1:1", "https://[::1]:1/behind/": "https://[::1]:1/behind",
 		"unix:///run/sidelock.sock": "http://localhost",
 		"localhost:5635":            "http://localhost:5635", "127.0.0.1:1": "http://127.0.0.1:1", "[::1]:1": "http://[::1]:1",
 	} {
 		c, err := New(base)
-		if err != nil || c.base != want {
+		if err != nil || c.baseURL != want {
 			t.Errorf("%s: %v, %v", base, c, err)
 		}
 	}
 	for _, base := range []string{"localhost", "localhost:", "10.0.0.1:5625", "/run/x.sock", "unix://run/x.sock", "unix:run/x.sock", "ftp://x",
 		"http://", "http://a:b@x", "http://x?q=1", "http://x#f", "http://[::1", "\x00"} {
 		if c, err := New(base); err == nil {
-			t.Errorf("%q: accepted as %s", base, c.base)
+			t.Errorf("%q: accepted as %s", base, c.baseURL)
 		}
 	}
 }
 
-func TestNew_WithoutAddress_UsesVariable(t *testing.T) {
+func TestNew_EmptyAddress_UsesEnvironment(t *testing.T) {
 	t.Setenv("SIDELOCK_SERVER", "localhost:5635")
-	if c, err := New(""); err != nil || c.base != "http://localhost:5635" {
+	if c, err := New(""); err != nil || c.baseURL != "http://localhost:5635" {
 		t.Errorf("%v, %v", c, err)
 	}
-	if c, err := New("localhost:5645"); err != nil || c.base != "http://localhost:5645" {
+	if c, err := New("localhost:5645"); err != nil || c.baseURL != "http://localhost:5645" {
 		t.Errorf("%v, %v", c, err)
 	}
 }
 
-// TestSecretInAnAddressIsNotRepeated: errors end up in logs.
-func TestSecretInAnAddressIsNotRepeated(t *testing.T) {
+// Errors end up in logs, so they must not contain secrets.
+func TestNew_SecretInAddress_IsOmittedFromError(t *testing.T) {
 	const key = "s3cr3t"
 	for _, base := range []string{
 		"https://user:s3cr3t@host", "https://s3cr3t@host:1", "https://host/?key=s3cr3t", "https://host?s3cr3t", "https://host/#s3cr3t",
@@ -67,17 +67,16 @@ func TestSecretInAnAddressIsNotRepeated(t *testing.T) {
 	}
 }
 
-// The end of a connection frees what is held over it, and a proxy ends connections for reasons of
-// its own.
+// Closing a connection releases the locks held through it, and an HTTP proxy may close connections at any time.
 func TestTransport_ProxyInEnvironment_IsNotUsed(t *testing.T) {
 	for _, socket := range []string{"", "/run/x.sock"} {
-		if newSidecars(socket).http.Proxy != nil {
+		if newBalancer(socket).transport.Proxy != nil {
 			t.Errorf("socket %q: a proxy may be used", socket)
 		}
 	}
 }
 
-// Without /etc/hosts a lookup would ask DNS, which may know no localhost or another one.
+// Without /etc/hosts, a lookup would query DNS, which may not resolve localhost or may resolve it to another machine.
 func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
 	lookups := 0
 	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{DNSStart: func(httptrace.DNSStartInfo) { lookups++ }})
@@ -89,7 +88,7 @@ func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
 		}
 		defer l.Close()
 		_, port, _ := net.SplitHostPort(l.Addr().String())
-		conn, err := newSidecars("").dial(ctx, "tcp", "localhost:"+port)
+		conn, err := newBalancer("").dial(ctx, "tcp", "localhost:"+port)
 		if err != nil || conn.RemoteAddr().String() != l.Addr().String() {
 			t.Errorf("dialled %v, %v, want %s", conn, err, l.Addr())
 			continue
@@ -101,7 +100,7 @@ func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
 	}
 }
 
-func TestClient_Address_TellsWhetherSidecarIsFar(t *testing.T) {
+func TestNew_Address_DeterminesWhetherSidecarIsRemote(t *testing.T) {
 	for base, want := range map[string]bool{
 		"": false, "http://localhost:5625": false, "http://127.0.0.1:1": false, "http://127.8.9.1": false, "http://[::1]:1": false,
 		"http://[::ffff:127.0.0.1]": false, "unix:///run/x.sock": false, "http://10.0.0.1": true, "https://sidelock.example": true,
@@ -112,7 +111,7 @@ func TestClient_Address_TellsWhetherSidecarIsFar(t *testing.T) {
 	}
 }
 
-func TestUnixSocket(t *testing.T) {
+func TestUnixSocket_Connects(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", path)
@@ -123,7 +122,7 @@ func TestUnixSocket(t *testing.T) {
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hosts <- r.Host
 		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprint(w, aLock)
+		fmt.Fprint(w, freeLockJSON)
 	})}
 	go func() { _ = server.Serve(l) }()
 	defer server.Close()
@@ -140,42 +139,42 @@ func TestUnixSocket(t *testing.T) {
 	}
 }
 
-// What waiting does not mend is said at once.
-func TestSocketThatMayNotBeOpenedIsAnErrorAtOnce(t *testing.T) {
-	denied := &unreachable{"x", &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", os.ErrPermission)}}
-	if temporary(denied) || errors.Is(denied, ErrUnavailable) {
+// Retrying cannot fix a permission error, so it is returned immediately.
+func TestUnixSocket_PermissionDenied_FailsFast(t *testing.T) {
+	denied := &unreachableError{"x", &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", os.ErrPermission)}}
+	if isRetryable(denied) || errors.Is(denied, ErrUnavailable) {
 		t.Error("a refused permission is worth another try")
 	}
 }
 
-func TestErrorsMatchWhatProgramsBranchOn(t *testing.T) {
+func TestError_MatchesSentinels(t *testing.T) {
 	all := []error{ErrHeld, ErrLost, ErrStaleToken, ErrUnavailable, ErrOutcomeUnknown, ErrTooMany, ErrForbidden,
 		ErrInvalid, ErrNotSidelock, ErrReleased}
 	for _, tc := range []struct {
 		err  error
 		want []error
 	}{
-		{refusal("x", api.Problem{Status: 423, Code: "lock_held"}), []error{ErrHeld}},
-		{refusal("x", api.Problem{Status: 423, Code: "wait_timeout"}), []error{ErrHeld}},
-		{refusal("x", api.Problem{Status: 409, Code: "round_done"}), []error{ErrRoundDone}},
-		{refusal("x", api.Problem{Status: 409, Code: "round_failed"}), []error{ErrRoundFailed}},
-		{refusal("x", api.Problem{Status: 409, Code: "not_holder"}), []error{ErrLost}},
-		{refusal("x", api.Problem{Status: 409, Code: "token_required"}), nil},
-		{refusal("x", api.Problem{Status: 410, Code: "lease_ended"}), []error{ErrLost}},
-		{refusal("x", api.Problem{Status: 412, Code: "stale_token"}), []error{ErrStaleToken}},
-		{refusal("x", api.Problem{Status: 429, Code: "overloaded"}), []error{ErrTooMany}},
-		{refusal("x", api.Problem{Status: 503, Code: "no_quorum"}), []error{ErrUnavailable}},
-		{refusal("x", api.Problem{Status: 504, Code: "outcome_unknown"}), []error{ErrUnavailable, ErrOutcomeUnknown}},
-		{refusal("x", api.Problem{Status: 403, Code: "forbidden"}), []error{ErrForbidden}},
-		{refusal("x", api.Problem{Status: 401, Code: "unauthenticated"}), []error{ErrForbidden}},
-		{refusal("x", api.Problem{Status: 422, Code: "lease_mismatch"}), []error{ErrInvalid}},
-		{refusal("x", api.Problem{Status: 404, Code: "not_found"}), []error{ErrInvalid}},
-		{refusal("x", api.Problem{Status: 500, Code: "internal"}), nil},
-		{refusal("x", api.Problem{Status: 502}), []error{ErrUnavailable, ErrNotSidelock}},
+		{errorFromProblem("x", api.Problem{Status: 423, Code: "lock_held"}), []error{ErrHeld}},
+		{errorFromProblem("x", api.Problem{Status: 423, Code: "wait_timeout"}), []error{ErrHeld}},
+		{errorFromProblem("x", api.Problem{Status: 409, Code: "round_done"}), []error{ErrRoundDone}},
+		{errorFromProblem("x", api.Problem{Status: 409, Code: "round_failed"}), []error{ErrRoundFailed}},
+		{errorFromProblem("x", api.Problem{Status: 409, Code: "not_holder"}), []error{ErrLost}},
+		{errorFromProblem("x", api.Problem{Status: 409, Code: "token_required"}), nil},
+		{errorFromProblem("x", api.Problem{Status: 410, Code: "lease_ended"}), []error{ErrLost}},
+		{errorFromProblem("x", api.Problem{Status: 412, Code: "stale_token"}), []error{ErrStaleToken}},
+		{errorFromProblem("x", api.Problem{Status: 429, Code: "overloaded"}), []error{ErrTooMany}},
+		{errorFromProblem("x", api.Problem{Status: 503, Code: "no_quorum"}), []error{ErrUnavailable}},
+		{errorFromProblem("x", api.Problem{Status: 504, Code: "outcome_unknown"}), []error{ErrUnavailable, ErrOutcomeUnknown}},
+		{errorFromProblem("x", api.Problem{Status: 403, Code: "forbidden"}), []error{ErrForbidden}},
+		{errorFromProblem("x", api.Problem{Status: 401, Code: "unauthenticated"}), []error{ErrForbidden}},
+		{errorFromProblem("x", api.Problem{Status: 422, Code: "lease_mismatch"}), []error{ErrInvalid}},
+		{errorFromProblem("x", api.Problem{Status: 404, Code: "not_found"}), []error{ErrInvalid}},
+		{errorFromProblem("x", api.Problem{Status: 500, Code: "internal"}), nil},
+		{errorFromProblem("x", api.Problem{Status: 502}), []error{ErrUnavailable, ErrNotSidelock}},
 		{&LostError{Reason: reasonForced}, []error{ErrLost}},
-		{&unreachable{"x", net.ErrClosed}, []error{ErrUnavailable}},
-		{contextError(endedContexts()["late"], "x", &unreachable{"x", net.ErrClosed}), []error{ErrUnavailable}},
-		{notSidelock("x", "y"), []error{ErrNotSidelock}},
+		{&unreachableError{"x", net.ErrClosed}, []error{ErrUnavailable}},
+		{contextError(doneContexts()["late"], "x", &unreachableError{"x", net.ErrClosed}), []error{ErrUnavailable}},
+		{unexpectedResponseError("x", "y"), []error{ErrNotSidelock}},
 		{ErrReleased, []error{ErrReleased}},
 	} {
 		for _, e := range all {
@@ -190,22 +189,22 @@ func TestErrorsMatchWhatProgramsBranchOn(t *testing.T) {
 	}
 }
 
-func TestErrorTextsSayWhatAPersonNeeds(t *testing.T) {
+func TestError_MessageIncludesDetails(t *testing.T) {
 	for _, tc := range []struct {
 		err  error
 		want string
 	}{
-		{refusal("acquire lock nightly", api.Problem{
+		{errorFromProblem("acquire lock nightly", api.Problem{
 			Status: 423, Code: "lock_held", Title: "Lock is held", Detail: "give wait=30s",
 			Holders: []api.Holder{{Owner: "web-1", HeldFor: 8000}, {}, {}},
 		}), "sidelock: acquire lock nightly: Lock is held (lock_held): by web-1 for 8s, and 2 more"},
-		{refusal("renew lock nightly", api.Problem{
+		{errorFromProblem("renew lock nightly", api.Problem{
 			Status: 410, Code: "lease_ended", Title: "Lease has ended", Detail: "d",
 			Reason: reasonForced, EndedAgo: new(api.Milliseconds(3000)), Why: "stuck",
 		}),
 			"sidelock: renew lock nightly: Lease has ended (lease_ended): forced 3s ago: stuck"},
-		{refusal("x", api.Problem{Status: 410, Code: "lease_ended", Title: "Lost", Reason: reasonExpired}), "sidelock: x: Lost (lease_ended): expired"},
-		{refusal("x", api.Problem{Status: 503, Code: "no_leader", Title: "No Raft leader", Detail: "nothing happened"}), "sidelock: x: No Raft leader (no_leader): nothing happened"},
+		{errorFromProblem("x", api.Problem{Status: 410, Code: "lease_ended", Title: "Lost", Reason: reasonExpired}), "sidelock: x: Lost (lease_ended): expired"},
+		{errorFromProblem("x", api.Problem{Status: 503, Code: "no_leader", Title: "No Raft leader", Detail: "nothing happened"}), "sidelock: x: No Raft leader (no_leader): nothing happened"},
 		{&LostError{Kind: KindLock, Name: "nightly", Token: 7, Reason: reasonForced, Why: "stuck"}, "sidelock: lock nightly (token 7) is lost: forced: stuck"},
 		{&LostError{Kind: KindElection, Name: "boss", Token: 7, Reason: reasonExpired}, "sidelock: election boss (token 7) is lost: expired"},
 	} {
@@ -221,7 +220,7 @@ func TestErrorTextsSayWhatAPersonNeeds(t *testing.T) {
 		os.NewSyscallError("connect", io.EOF):    "the sidecar ended the connection",
 		&net.DNSError{Err: "x", IsTimeout: true}: "no sidecar answers",
 	} {
-		if text := (&unreachable{"x", err}).Error(); !strings.Contains(text, want) ||
+		if text := (&unreachableError{"x", err}).Error(); !strings.Contains(text, want) ||
 			strings.Count(text, "no sidecar answers") != strings.Count(want, "no sidecar answers") {
 			t.Errorf("%v: %s", err, text)
 		}
@@ -236,8 +235,8 @@ func TestErrorTextsSayWhatAPersonNeeds(t *testing.T) {
 	}
 }
 
-// TestLock_PeerPort_SaysSo: the peer port answers with a line that is no HTTP.
-func TestLock_PeerPort_SaysSo(t *testing.T) {
+// The peer port responds with a line that is not HTTP.
+func TestLock_PeerPort_ErrorHasHint(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -260,12 +259,12 @@ func TestLock_PeerPort_SaysSo(t *testing.T) {
 	}
 }
 
-func TestLock_TimeIsUp_NamesTheCallOnce(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+func TestLock_Timeout_ErrorNamesOperationOnce(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		s.down.Store(true)
 		ctx, cancel := context.WithTimeout(background, time.Second)
 		defer cancel()
-		_, err := s.client().Lock(ctx, "nightly", LockOptions{})
+		_, err := s.newClient().Lock(ctx, "nightly", LockOptions{})
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, ErrUnavailable) ||
 			strings.Count(fmt.Sprint(err), "acquire lock nightly") != 1 {
 			t.Errorf("%v", err)
@@ -273,7 +272,7 @@ func TestLock_TimeIsUp_NamesTheCallOnce(t *testing.T) {
 	})
 }
 
-func TestLeaseIDsAreFit(t *testing.T) {
+func TestNewLeaseID_IsValid(t *testing.T) {
 	fit, seen := regexp.MustCompile(`^[A-Za-z0-9_-]{22,64}$`), map[string]bool{}
 	for range 1000 {
 		id := newLeaseID()
@@ -284,15 +283,15 @@ func TestLeaseIDsAreFit(t *testing.T) {
 	}
 }
 
-func TestPausesGrowAndAreBounded(t *testing.T) {
+func TestRetryBackoff_GrowsAndIsBounded(t *testing.T) {
 	for failures := 1; failures < 100; failures++ {
-		d := pause(failures, nil)
-		full := min(longestPause, firstPause<<min(failures-1, 10))
+		d := retryBackoff(failures, nil)
+		full := min(maxBackoff, initialBackoff<<min(failures-1, 10))
 		if d < full/2 || d > full {
 			t.Errorf("after %d failures %s", failures, d)
 		}
 	}
-	if d := pause(1, &Error{RetryAfter: time.Hour}); d < longestAsked || d > longestAsked+longestAsked/4 {
+	if d := retryBackoff(1, &Error{RetryAfter: time.Hour}); d < maxRetryAfter || d > maxRetryAfter+maxRetryAfter/4 {
 		t.Errorf("asked for an hour: %s", d)
 	}
 }

@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-func TestSettingTheWallClockEndsNothing(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+func TestLock_WallClockSetForward_StaysHeld(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		ahead := time.Duration(0)
-		c := s.client()
+		c := s.newClient()
 		c.now = func() instant {
 			t := time.Now()
-			return instant{mono: t, boot: bootClock(t.Add(ahead))} // as when the wall clock alone was set
+			return instant{mono: t, boot: bootClock(t.Add(ahead))} // simulate setting only the wall clock
 		}
-		l, _ := s.holding(background, c, LockOptions{})
+		l, _ := s.acquireLock(background, c, LockOptions{})
 		ahead = time.Hour
-		if v := l.valid(); v < 10*time.Second { // in real time this takes next to none
+		if v := l.validFor(); v < 10*time.Second { // almost no real time has passed
 			t.Errorf("it was valid for 15 s, and is for %s once the wall clock was set forward", v)
 		}
-		s.letGo(l)
+		s.releaseLock(l)
 	})
 }
 
-func TestTheOtherClockGoesOn(t *testing.T) {
+func TestBootClock_Advances(t *testing.T) {
 	began := now()
 	<-time.After(20 * time.Millisecond)
 	if passed := now().boot - began.boot; passed < 15*time.Millisecond || passed > time.Minute {

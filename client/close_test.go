@@ -12,27 +12,27 @@ import (
 )
 
 func TestClose_LockHeld_ReturnsError(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		c := s.client()
-		h, _ := s.holding(background, c, LockOptions{})
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		c := s.newClient()
+		h, _ := s.acquireLock(background, c, LockOptions{})
 		if err := c.Close(); err == nil || !strings.Contains(err.Error(), "lock nightly is still in use") {
 			t.Errorf("Close: %v", err)
 		}
 		time.Sleep(time.Second)
 		wantAlive(t, h.Context())
-		s.letGo(h)
+		s.releaseLock(h)
 		if err := c.Close(); err != nil {
 			t.Errorf("after the release: %v", err)
 		}
-		s.holding(background, c, LockOptions{}) // it can be used again
+		s.acquireLock(background, c, LockOptions{}) // the client is still usable
 	})
 }
 
-func TestClose_LockReleased_LeavesNoGoroutine(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		c := s.client()
-		h, _ := s.holding(background, c, LockOptions{})
-		s.letGo(h)
+func TestClose_LockReleased_LeaksNoGoroutine(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		c := s.newClient()
+		h, _ := s.acquireLock(background, c, LockOptions{})
+		s.releaseLock(h)
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
@@ -46,28 +46,27 @@ func TestClose_LockReleased_LeavesNoGoroutine(t *testing.T) {
 	})
 }
 
-// TestWithTransport_FewConnections_LockIsRenewed has more calls wait than the transport allows
-// connections. Without a pipeline, each needs one.
+// More calls are blocked than the transport allows connections. Without a pipeline, each needs its own connection.
 func TestWithTransport_FewConnections_LockIsRenewed(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		s.noPipe.Store(true)
-		c := s.client(WithTransport(&http.Transport{DialContext: s.dial, MaxConnsPerHost: 3}))
-		a := s.begin(c, LockOptions{})
-		s.next("POST /v1/locks/nightly").grant(201, 7)
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		s.rejectPipelines.Store(true)
+		c := s.newClient(WithTransport(&http.Transport{DialContext: s.dial, MaxConnsPerHost: 3}))
+		a := s.startLock(c, LockOptions{})
+		s.expect("POST /v1/locks/nightly").respondGranted(201, 7)
 		h, err := a.result(t)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.taken = append(s.taken, h.Release)
+		s.releases = append(s.releases, h.Release)
 		ctx, cancel := context.WithCancel(background)
 		defer cancel()
 		for i := range 10 {
 			go func() { _, _ = c.Lock(ctx, fmt.Sprint("busy-", i), LockOptions{}) }()
 		}
 		for range 10 {
-			s.nextCall()
+			s.nextRequest()
 		}
-		s.next("PUT /v1/locks/nightly").grant(200, 7)
+		s.expect("PUT /v1/locks/nightly").respondGranted(200, 7)
 		time.Sleep(time.Second)
 		wantAlive(t, h.Context())
 	})

@@ -1,42 +1,42 @@
-// Package client acquires locks and campaigns in elections through a sidelock sidecar. It depends
-// only on the standard library.
+// Package client provides distributed locks and leader election through a sidelock sidecar. It depends only on the
+// standard library.
 //
-//	c, err := client.New("") // the sidecar on http://localhost:5625; `sidelock dev` starts some for a trial
+//	c, err := client.New("") // defaults to http://localhost:5625; try it with `sidelock dev`
 //	…
-//	lock, err := c.Lock(ctx, "nightly", client.LockOptions{}) // waits in the queue; ctx only limits the wait
+//	lock, err := c.Lock(ctx, "nightly", client.LockOptions{}) // blocks; ctx bounds only the wait
 //	…
 //	defer lock.Release(context.Background())
-//	work(lock.Context()) // ends before anybody else can have the lock
+//	work(lock.Context()) // canceled before another client can acquire the lock
 //
-// A program needs one [Client], whose locks and leaderships share one connection. Everything is
-// renewed until its Release.
+// A program needs only one [Client]. All of its locks and leaderships share one connection, and each is renewed
+// automatically until it is released.
 //
-//   - [Client.Lock] waits for a lock, [Client.TryLock] does not, and [Client.With] also releases it.
-//   - [Client.LockAll] takes several locks at once. A [Session] takes one after the other.
-//   - [Client.Campaign] waits until this program leads an election. [Client.Observe] follows the leader.
-//   - [Lock.Save] keeps the progress of a job for the next holder, who gets it with [Lock.Load].
+//   - [Client.Lock] blocks until it acquires a lock, and [Client.TryLock] fails if the lock is held. [Client.With]
+//     holds a lock for the duration of a function.
+//   - [Client.LockAll] acquires several locks atomically. A [Session] acquires them one at a time.
+//   - [Client.Campaign] blocks until this program wins an election. [Client.Observe] watches for leader changes.
+//   - [Lock.Save] checkpoints the progress of a job, and the next holder reads it with [Lock.Load].
 //
-// Locks survive a restart of the sidecar. If the program loses contact with its sidecar, or the
-// sidecar with its group, the context ends. That happens before the lock can be granted to others.
-// Then context.Cause returns a [*LostError].
+// Locks survive a restart of the sidecar. If the program loses contact with its sidecar, or the sidecar with its
+// cluster, the lock's context is canceled before the lock can be granted to another client, and context.Cause returns
+// a [*LostError].
 //
-// The packages below this one are for special cases. Package elector is for schedulers such as
-// gocron, package locker for libraries such as certmagic, and package admin for administrators.
-// Package clienttest has a sidecar in memory, for your tests.
+// Subpackages cover more specialized uses. Package elector integrates with schedulers such as gocron, package locker
+// integrates with libraries such as certmagic, and package admin provides the administrative API. Package clienttest
+// provides an in-memory sidecar for your tests.
 //
-// # If you know etcd or redsync
+// # Migrating from etcd or redsync
 //
-// There is no mutex object and no session to create first: Lock returns what is held, and each call
-// of it excludes all others, also in the same program. There is nothing to extend: the lease is
-// renewed until Release, and its TTL only matters if the machine fails. A name has 1 to 128
-// characters of A-Z a-z 0-9 . _ : - and begins with a letter or a digit, so "/jobs/nightly" becomes
-// "jobs.nightly".
+// There is no mutex object or session to create first. Lock returns a handle to the held lock, and every call
+// excludes all other calls, including those in the same program. There is no need to extend a lock: its lease is
+// renewed until Release, and the TTL matters only if the machine fails. A name consists of 1 to 128 characters from
+// A-Z a-z 0-9 . _ : - and must start with a letter or a digit, so "/jobs/nightly" becomes "jobs.nightly".
 //
 //	etcd                                      redsync                    this package
 //	concurrency.NewMutex(s, name), Lock(ctx)  NewMutex(name), Lock()     c.Lock(ctx, name, o)
 //	TryLock(ctx), ErrLocked                   TryLock(), ErrTaken        c.TryLock(ctx, name, o), ErrHeld
 //	Unlock(ctx)                               Unlock()                   lock.Release(ctx)
-//	s.Done()                                  Extend() returned false    lock.Context() has ended
+//	s.Done()                                  Extend() returned false    lock.Context().Done()
 //	WithTTL(60)                               WithExpiry(time.Minute)    LockOptions{TTL: time.Minute}
 //	IsOwner() in a transaction                -                          lock.Token() with each write
 //	NewElection(s, name), Campaign(ctx, v)    -                          c.Campaign(ctx, name, v, o)
@@ -45,47 +45,46 @@
 //	Leader(ctx)                               -                          c.GetElection(ctx, name)
 //	Observe(ctx)                              -                          c.Observe(ctx, name)
 //
-// # What a lock cannot do
+// # Fencing tokens
 //
-// A process may stop at any point, for example because its machine is suspended, and continue when
-// another process has the lock. No context can end in a process that does not run. Therefore send
-// [Lock.Token] with each request to the resource that the lock protects. Let the resource refuse a
-// token older than the newest that it has seen. Tokens increase with every grant.
+// A process can be paused at any point, for example when its machine is suspended, and resume after another process
+// has acquired the lock. A paused process cannot observe a canceled context. To be safe against this, send
+// [Lock.Token] with every request to the system that the lock protects, and have that system reject any token lower
+// than the highest it has seen. Tokens increase with every grant.
 //
 // # Deadlines
 //
-// A lock may be relied on until a safe deadline. The context ends before that, to give the work time to
-// stop. The difference is the grace: [LockOptions].Grace. Choose a grace longer than the longest step of
-// the work. If all processors are busy, Done may be closed seconds late. Err of the context itself
-// compares the clock with the deadline, so call it before each step that uses much CPU time:
+// A lock can be relied on until its safe deadline. Its context is canceled one grace period ([LockOptions].Grace)
+// earlier, so that the work has time to stop. Choose a grace period that is longer than the longest step of the work.
+// When all CPUs are busy, the Done channel may be closed seconds late. The context's Err method checks the deadline
+// against the clock itself, so call it before each CPU-intensive step:
 //
 //	for ctx := lock.Context(); ctx.Err() == nil; {
 //		step()
 //	}
 //
-// A context derived from it ends with Done, and its Err does not look at the clock.
+// A derived context is canceled only when Done is closed; its Err method does not check the clock.
 //
 // # Errors
 //
-// Programs branch with errors.Is on [ErrHeld], [ErrLost], [ErrUnavailable] and the others. [*Error]
-// has the details of a refusal, such as the holders of the lock.
+// Use errors.Is to test for [ErrHeld], [ErrLost], [ErrUnavailable] and the other sentinel errors. [*Error] carries
+// the details of a rejected request, such as the current holders of the lock.
 //
-// The client retries a call if no sidecar answered, or with status 502, 503, 504 or 429. The pauses
-// grow and honour Retry-After. [WithRetryFor] says for how long. Retries are idempotent, because
-// the client chooses the lease ID.
+// The client retries a request if no sidecar responds or if the status is 429, 502, 503 or 504. It uses exponential
+// backoff and honors Retry-After. [WithRetryFor] limits how long it retries. Retries are idempotent because the
+// client chooses the lease ID.
 //
-// For an error that matches [ErrOutcomeUnknown], the call may have had its effect. If a call for a
-// lock or a leadership fails, the client releases in the background what the call may have
-// acquired.
+// If an error matches [ErrOutcomeUnknown], the request may have taken effect. When a call that acquires a lock or a
+// leadership fails, the client releases in the background anything that the call may have acquired.
 //
 // # Callbacks
 //
-// The functions in options, such as OnQueued, are called in order and one at a time. No renewal
-// waits for them, so a function that blocks loses no lock. But Lock and Campaign return only after
-// OnQueued has returned, even if their context has ended. A slow function misses calls.
+// Callbacks in options, such as OnQueued, are called in order and one at a time. Renewals never wait for them, so a
+// blocked callback cannot cause a lock to be lost. However, Lock and Campaign do not return until OnQueued has
+// returned, even if their context is done. A slow callback may miss notifications.
 //
 // # Secrets
 //
-// A lease ID is a secret: anyone who has it can renew and release the lease. The client generates
-// lease IDs. It puts neither them nor API keys into errors or logs.
+// A lease ID is a secret: anyone who knows it can renew or release the lease. The client generates its own lease IDs,
+// and never includes them or API keys in errors or logs.
 package client

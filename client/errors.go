@@ -15,72 +15,70 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// Errors that programs branch on with errors.Is. [*Error] and [*LostError] have the details, for
-// errors.As.
+// Sentinel errors for use with errors.Is. For details, use errors.As with [*Error] or [*LostError].
 var (
-	// ErrHeld means that others have the lock, and that the call does not wait or its context has
-	// ended (lock_held, wait_timeout).
+	// ErrHeld indicates that the lock is held by another client, and that the call was non-blocking or its context is
+	// done (lock_held, wait_timeout).
 	ErrHeld = errors.New("held by others")
-	// ErrRoundDone means that somebody has done the round (round_done), so there is nothing to do.
+	// ErrRoundDone indicates that the round has already completed successfully (round_done), so there is nothing to
+	// do.
 	ErrRoundDone = errors.New("the round is done")
-	// ErrRoundFailed means that the round has failed, or its holder was lost, and that it may not run
-	// again (round_failed).
+	// ErrRoundFailed indicates that the round failed or its holder was lost, and that no attempts remain
+	// (round_failed).
 	ErrRoundFailed = errors.New("the round has failed")
-	// ErrLost means that the lock or leadership is no longer held (not_holder, lease_ended, or a
-	// [*LostError]). Stop the work.
+	// ErrLost indicates that the lock or leadership is no longer held (not_holder, lease_ended, or a [*LostError]).
+	// The caller must stop its work.
 	ErrLost = errors.New("no longer held")
-	// ErrStaleToken means that no current holder has this token.
+	// ErrStaleToken indicates that the fencing token does not belong to a current holder.
 	ErrStaleToken = errors.New("stale token")
-	// ErrUnavailable means that no sidecar could serve the call before its retries ended: none
-	// answered, or the status was 502, 503 or 504. The same call may succeed later.
+	// ErrUnavailable indicates that no sidecar could serve the request before the client stopped retrying: either
+	// none responded, or the status was 502, 503 or 504. The same request may succeed later.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrOutcomeUnknown means that the call may have had its effect. A sidecar said so, or the
-	// connection broke or the context ended before there was an answer. A lease that nobody uses
-	// expires. Test for it first: the error also matches the result of the last attempt, such as
-	// [ErrStaleToken], which the call's own earlier attempt may have caused.
+	// ErrOutcomeUnknown indicates that the request may have taken effect. Either a sidecar reported an unknown
+	// outcome, or the connection broke or the context was done before a response arrived. A lease that is left unused
+	// expires on its own. Test for this error first, because the error also matches the result of the last attempt,
+	// such as [ErrStaleToken], which an earlier attempt of the same call may have caused.
 	ErrOutcomeUnknown = errors.New("the call may have had its effect")
-	// ErrTooMany means that a limit of the sidecar or its group is reached (429).
+	// ErrTooMany indicates that the sidecar or its cluster has reached a limit (429).
 	ErrTooMany = errors.New("too many at once")
-	// ErrForbidden means that the caller may not make this call, or not through this listener (401,
-	// 403).
+	// ErrForbidden indicates that the caller is not authorized to make this request, or to make it on this listener
+	// (401, 403).
 	ErrForbidden = errors.New("forbidden")
-	// ErrInvalid means that the request itself is wrong (400, 404, 405, 413, 415, 422). Do not
-	// retry it.
+	// ErrInvalid indicates that the request is invalid (400, 404, 405, 413, 415, 422) and should not be retried.
 	ErrInvalid = errors.New("invalid request")
-	// ErrNotSidelock means that the answer does not follow sidelock's API.
+	// ErrNotSidelock indicates that the response does not conform to the sidelock API.
 	ErrNotSidelock = errors.New("the answer does not follow sidelock's API")
-	// ErrReleased is the cause of the context of a [Lock], a [Leadership] or a [Session] after its
-	// Release.
+	// ErrReleased is the context cause of a [Lock], [Leadership] or [Session] that has been released.
 	ErrReleased = errors.New("released by its holder")
 )
 
-// Error is a refusal by a sidecar.
+// Error is an error response from a sidecar.
 type Error struct {
-	Code       string        // such as "lock_held"; "" if the answer did not come from a sidecar
-	Status     int           // of HTTP, such as 423
-	Reason     string        // why the lease has ended, as in a [LostError]; or ""
-	Why        string        // why an administrator ended it; or ""
-	Detail     string        // what to do, for people
-	Holders    []Holder      // who has the lock, without metadata
-	Version    uint64        // present version of a value that has changed; 0: there is none
-	Deleted    bool          // the value was deleted during the caller's grant, and Version is that of the deletion
-	RetryAfter time.Duration // that the sidecar asked for
+	Code       string        // error code, such as "lock_held"; empty if the response was not from a sidecar
+	Status     int           // HTTP status code, such as 423
+	Reason     string        // why the lease is no longer valid, if applicable; see [LostError]
+	Why        string        // the administrator's message for a forced release, if any
+	Detail     string        // human-readable advice
+	Holders    []Holder      // current holders of the lock, without metadata
+	Version    uint64        // current version of the value after a version mismatch; zero if there is no value
+	Deleted    bool          // the value was deleted during the caller's grant; Version identifies the deletion
+	RetryAfter time.Duration // delay requested by the sidecar
 
-	call, title string // for the text
-	endedAgo    time.Duration
+	op, title string // used in the error message
+	endedAgo  time.Duration
 }
 
 func errorCode(err error) string {
-	if refused, ok := errors.AsType[*Error](err); ok {
-		return refused.Code
+	if apiErr, ok := errors.AsType[*Error](err); ok {
+		return apiErr.Code
 	}
 	return ""
 }
 
-// Error returns a text that names the call, the cause and what to do.
+// Error returns a message that describes the operation, the cause and any advice.
 func (e *Error) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "sidelock: %s: %s", e.call, e.title)
+	fmt.Fprintf(&b, "sidelock: %s: %s", e.op, e.title)
 	if e.Code != "" {
 		fmt.Fprintf(&b, " (%s)", e.Code)
 	}
@@ -104,9 +102,9 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// The errors that an [*Error] matches, by its code and by its status.
+// These maps give the sentinel errors that an [*Error] matches.
 var (
-	errorOfCode = map[string]error{
+	sentinelByCode = map[string]error{
 		"":                 ErrNotSidelock,
 		api.LockHeld:       ErrHeld,
 		api.WaitTimeout:    ErrHeld,
@@ -117,7 +115,7 @@ var (
 		api.StaleToken:     ErrStaleToken,
 		api.OutcomeUnknown: ErrOutcomeUnknown,
 	}
-	errorOfStatus = map[int]error{
+	sentinelByStatus = map[int]error{
 		400: ErrInvalid, 404: ErrInvalid, 405: ErrInvalid, 413: ErrInvalid, 415: ErrInvalid, 422: ErrInvalid,
 		401: ErrForbidden, 403: ErrForbidden,
 		429: ErrTooMany,
@@ -125,30 +123,30 @@ var (
 	}
 )
 
-// Is makes errors.Is work with the errors of this package.
+// Is reports whether target is the sentinel error for e's code or status.
 func (e *Error) Is(target error) bool {
-	return target != nil && (target == errorOfCode[e.Code] || target == errorOfStatus[e.Status])
+	return target != nil && (target == sentinelByCode[e.Code] || target == sentinelByStatus[e.Status])
 }
 
-// invalid returns the error for a request that the client refuses before it sends anything.
-func invalid(call, code, detail string) *Error {
-	return refusal(call, api.Problem{Status: http.StatusBadRequest, Code: code, Title: "Request is not valid", Detail: detail})
+// newInvalidError returns the error for a request that fails client-side validation.
+func newInvalidError(op, code, detail string) *Error {
+	return errorFromProblem(op, api.Problem{Status: http.StatusBadRequest, Code: code, Title: "Request is not valid", Detail: detail})
 }
 
-// refusal returns the Error for a problem document. It leaves out the lease ID, which is a secret.
-func refusal(call string, p api.Problem) *Error {
+// errorFromProblem converts a problem document to an Error. It omits the lease ID, which is a secret.
+func errorFromProblem(op string, p api.Problem) *Error {
 	e := &Error{Code: p.Code, Status: p.Status, Reason: p.Reason, Why: p.Why, Detail: p.Detail, Version: p.Version,
-		Deleted: p.Deleted, call: call, title: p.Title}
+		Deleted: p.Deleted, op: op, title: p.Title}
 	if p.EndedAgo != nil {
 		e.endedAgo = p.EndedAgo.Duration()
 	}
 	for _, h := range p.Holders {
-		e.Holders = append(e.Holders, holder(h))
+		e.Holders = append(e.Holders, holderFromAPI(h))
 	}
 	return e
 }
 
-// Reasons of a [LostError] on which this package relies.
+// Values of [LostError].Reason that this package depends on.
 const (
 	reasonExpired      = "expired"
 	reasonReleased     = "released"
@@ -157,27 +155,27 @@ const (
 	reasonDeadline     = "deadline"
 )
 
-// LostError is the cause of the context of a [Lock] or a [Leadership] that is lost, and of a
-// [Session] with such a lock. It matches [ErrLost].
+// LostError is the context cause of a [Lock] or [Leadership] that has been lost, and of any [Session] that contains a
+// lost lock. It matches [ErrLost].
 //
-// Reason is one of these, or one that a newer sidecar adds:
+// Reason is one of the following, although newer sidecars may add others:
 //
-//	deadline          no sidecar confirmed it before the safe deadline; it may still be held for a while
-//	expired           it was not renewed in time; Why may say more
-//	forced            an administrator ended it; Why has the reason
-//	released          somebody released it with its lease ID
+//	deadline          no sidecar confirmed the lease before the safe deadline; it may still be held briefly
+//	expired           the lease was not renewed in time; Why may have details
+//	forced            an administrator force-released it; Why has their message
+//	released          another caller released it using its lease ID
 //	disconnected      the connection was closed
-//	cluster_replaced  another group has replaced this one
-//	stale_sidecar     the sidecar has stopped, because its data is an old copy, or its group was replaced
+//	cluster_replaced  the cluster was replaced by another one
+//	stale_sidecar     the sidecar stopped because its data is an old copy or its cluster was replaced
 type LostError struct {
 	Kind   Kind
-	Name   string // several locks at once have commas between them
+	Name   string // comma-separated for locks acquired together
 	Token  uint64
 	Reason string
 	Why    string
 }
 
-// Error returns a text that says what was lost and why.
+// Error returns a message that describes what was lost and why.
 func (e *LostError) Error() string {
 	what := fmt.Sprintf("%s %s (token %d)", e.Kind, e.Name, e.Token)
 	switch {
@@ -189,44 +187,44 @@ func (e *LostError) Error() string {
 	return fmt.Sprintf("sidelock: %s is lost: %s", what, e.Reason)
 }
 
-// Is matches [ErrLost].
+// Is reports whether target is [ErrLost].
 func (e *LostError) Is(target error) bool { return target == ErrLost }
 
-// unreachable is the error of an attempt without an answer, or with an incomplete one. The call may
-// have had its effect.
-type unreachable struct {
-	call string
-	err  error
+// unreachableError reports that an attempt received no response, or an incomplete one. The request may have taken
+// effect.
+type unreachableError struct {
+	op  string
+	err error
 }
 
-func (e *unreachable) Error() string {
-	why := "no sidecar answers"
+func (e *unreachableError) Error() string {
+	msg := "no sidecar answers"
 	switch {
-	case tlsAdvice(e.err) != "":
-		why = tlsAdvice(e.err)
-	case dialFailed(e.err):
-	case timedOut(e.err):
-		why = "the sidecar takes connections and does not answer"
+	case tlsErrorHint(e.err) != "":
+		msg = tlsErrorHint(e.err)
+	case isDialError(e.err):
+	case isTimeout(e.err):
+		msg = "the sidecar takes connections and does not answer"
 	case errors.Is(e.err, io.EOF), errors.Is(e.err, io.ErrUnexpectedEOF), errors.Is(e.err, syscall.ECONNRESET):
-		why = "the sidecar ended the connection"
+		msg = "the sidecar ended the connection"
 	}
-	return fmt.Sprintf("sidelock: %s: %s: %v", e.call, why, e.err)
+	return fmt.Sprintf("sidelock: %s: %s: %v", e.op, msg, e.err)
 }
 
-func dialFailed(err error) bool {
+func isDialError(err error) bool {
 	var op *net.OpError
 	var dns *net.DNSError
 	return errors.As(err, &op) && op.Op == "dial" || errors.As(err, &dns)
 }
 
-// timedOut reports whether the attempt failed only because of a timeout.
-func timedOut(err error) bool {
+// isTimeout reports whether err was caused by a timeout.
+func isTimeout(err error) bool {
 	var timed interface{ Timeout() bool }
 	return errors.Is(err, errTimeout) || errors.As(err, &timed) && timed.Timeout()
 }
 
-// tlsAdvice returns advice for a TLS error, or "" for other errors.
-func tlsAdvice(err error) string {
+// tlsErrorHint returns advice for a TLS error, or "" for any other error.
+func tlsErrorHint(err error) string {
 	var certificate *tls.CertificateVerificationError
 	var record tls.RecordHeaderError
 	switch {
@@ -238,23 +236,25 @@ func tlsAdvice(err error) string {
 	return ""
 }
 
-func (e *unreachable) Is(target error) bool { return target == ErrUnavailable && !misconfigured(e.err) }
-
-func (e *unreachable) Unwrap() error { return e.err }
-
-// errTimeout is the error of an attempt that timed out, and the cause of the contexts that this
-// package ends. It is not context.DeadlineExceeded, which stands for the caller's own context.
-var errTimeout = errors.New("it is stopped, or hangs")
-
-// errNoAnswer is the error of a call whose context ended before any sidecar answered.
-var errNoAnswer = errors.New("nothing came in time")
-
-// notSidelock returns the error for an answer that does not follow sidelock's API.
-func notSidelock(call, what string) error {
-	return fmt.Errorf("sidelock: %s: %w (%s)", call, ErrNotSidelock, what)
+func (e *unreachableError) Is(target error) bool {
+	return target == ErrUnavailable && !isConfigError(e.err)
 }
 
-// markOutcomeUnknown makes err match [ErrOutcomeUnknown].
+func (e *unreachableError) Unwrap() error { return e.err }
+
+// errTimeout is the error of an attempt that timed out, and the cause of contexts that this package times out. It is
+// distinct from context.DeadlineExceeded, which is reserved for the caller's own context.
+var errTimeout = errors.New("it is stopped, or hangs")
+
+// errNoResponse reports that a call's context was done before any sidecar responded.
+var errNoResponse = errors.New("nothing came in time")
+
+// unexpectedResponseError returns the error for a response that does not conform to the sidelock API.
+func unexpectedResponseError(op, detail string) error {
+	return fmt.Errorf("sidelock: %s: %w (%s)", op, ErrNotSidelock, detail)
+}
+
+// markOutcomeUnknown wraps err so that it matches [ErrOutcomeUnknown].
 func markOutcomeUnknown(err error) error {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		return err
@@ -262,31 +262,31 @@ func markOutcomeUnknown(err error) error {
 	return fmt.Errorf("%w; %w", err, ErrOutcomeUnknown)
 }
 
-// contextError returns the error of a call whose context has ended. last is the error of the last
-// attempt, if any. It is the whole error if this package ended the context.
-func contextError(ctx context.Context, call string, last error) error {
+// contextError returns the error for a call whose context is done. last is the error of the last attempt, if any. If
+// the context timed out inside this package, last is returned unwrapped.
+func contextError(ctx context.Context, op string, last error) error {
 	switch cause := context.Cause(ctx); {
 	case cause == errTimeout && last != nil:
 		return last
 	case cause == errTimeout:
-		return &unreachable{call, cause}
+		return &unreachableError{op, cause}
 	case last == nil:
-		return fmt.Errorf("sidelock: %s: %w", call, cause)
+		return fmt.Errorf("sidelock: %s: %w", op, cause)
 	default:
-		return &interrupted{call, cause, last}
+		return &interruptedError{op, cause, last}
 	}
 }
 
-// interrupted is the error of a call whose context ended after failed attempts.
-type interrupted struct {
-	call        string
+// interruptedError reports that a call's context was done after one or more failed attempts.
+type interruptedError struct {
+	op          string
 	cause, last error
 }
 
-// Error returns a text that names the call once.
-func (e *interrupted) Error() string {
-	last := strings.TrimPrefix(e.last.Error(), "sidelock: "+e.call+": ")
-	return fmt.Sprintf("sidelock: %s: %v; until then: %s", e.call, e.cause, last)
+// Error returns a message that mentions the operation only once.
+func (e *interruptedError) Error() string {
+	last := strings.TrimPrefix(e.last.Error(), "sidelock: "+e.op+": ")
+	return fmt.Sprintf("sidelock: %s: %v; until then: %s", e.op, e.cause, last)
 }
 
-func (e *interrupted) Unwrap() []error { return []error{e.cause, e.last} }
+func (e *interruptedError) Unwrap() []error { return []error{e.cause, e.last} }

@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// Only one copy of a program does this at a time.
+// This example ensures that only one instance of a program makes the report at a time.
 func Example() {
 	c, err := client.New("") // the sidecar on http://localhost:5625
 	if err != nil {
@@ -35,7 +35,7 @@ func makeReport(ctx context.Context) {
 	}
 }
 
-// A lock with all options for one holder. The context bounds the waiting alone.
+// This example acquires an exclusive lock with explicit options. The context bounds only the wait.
 func ExampleClient_Lock() {
 	c, err := client.New("", client.WithOwner("web-0"), client.WithOnRetry(func(err error) { log.Print(err) }))
 	if err != nil {
@@ -64,7 +64,7 @@ func ExampleClient_Lock() {
 
 func deploy(context.Context) {}
 
-// Take a lock if it is free, and see who has it if not.
+// This example acquires a lock if it is free, and otherwise prints who holds it.
 func ExampleClient_TryLock() {
 	ctx := context.Background()
 	c, err := client.New("")
@@ -85,7 +85,7 @@ func ExampleClient_TryLock() {
 	// Output: held by web-0
 }
 
-// The shortest way: the lock is released when the function returns.
+// With is the simplest way to use a lock: it releases the lock when the function returns.
 func ExampleClient_With() {
 	c, err := client.New("")
 	if err != nil {
@@ -101,7 +101,7 @@ func ExampleClient_With() {
 	// Output: the report is made
 }
 
-// Work that needs two locks, which it takes one after the other.
+// This example acquires two locks, one after the other, for work that depends on both.
 func ExampleClient_NewSession() {
 	ctx := context.Background()
 	c, err := client.New("")
@@ -120,7 +120,7 @@ func ExampleClient_NewSession() {
 	// Output: the report is made
 }
 
-// Lead for as long as it goes well, and tell everybody where.
+// This example wins an election and publishes the leader's address to observers.
 func ExampleClient_Campaign() {
 	ctx := context.Background()
 	c, err := client.New("")
@@ -154,12 +154,12 @@ func ExampleClient_Campaign() {
 	// web-0 leads at 10.0.0.1:9090
 }
 
-// ledger stands for what a lock protects: a database, a bucket. It refuses a token older than the
-// newest it has seen, since a lock alone cannot stop a process that was paused and does not know
-// yet that it has lost the lock.
-type ledger struct{ highest uint64 }
+// fencedStore represents the system that a lock protects, such as a database or a bucket. It rejects any token lower
+// than the highest it has seen, because a lock alone cannot stop a process that was paused and does not yet know that
+// it has lost the lock.
+type fencedStore struct{ highest uint64 }
 
-func (l *ledger) write(token uint64, what string) error {
+func (l *fencedStore) write(token uint64, what string) error {
 	if token < l.highest {
 		return fmt.Errorf("%s is refused: its token is stale", what)
 	}
@@ -167,14 +167,14 @@ func (l *ledger) write(token uint64, what string) error {
 	return nil
 }
 
-// A fenced write: each write carries the token of its grant.
+// This example uses fencing: every write carries the token of its grant.
 func Example_fencing() {
 	ctx := context.Background()
 	c, err := client.New("")
 	if err != nil {
 		log.Fatal(err)
 	}
-	books := &ledger{}
+	books := &fencedStore{}
 
 	first, err := c.Lock(ctx, "books", client.LockOptions{})
 	if err != nil {

@@ -12,63 +12,61 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// NoLimit is the value of [LockOptions].Limit for a shared lock, such as that of a reader.
+// NoLimit is the [LockOptions].Limit that acquires a lock in shared mode, like a read lock.
 const NoLimit = -1
 
-// LockOptions are the options of a lock. The zero value is an exclusive lock with a TTL of 15 s.
+// LockOptions configures a lock. The zero value requests an exclusive lock with a TTL of 15 s.
 type LockOptions struct {
-	// Limit is how many may hold the lock at the same time, including this one. 0 means 1. The
-	// limits of the present holders count, too. With [NoLimit] the lock is shared: only holders
-	// that set a limit exclude it.
+	// Limit is the maximum number of concurrent holders, including this one. Zero means 1. The limits set by the
+	// current holders also apply. With [NoLimit] the lock is shared, and only holders that set a limit can exclude
+	// this one.
 	Limit int
 
-	// Round is the run of a regular job, such as "2026-12-22". The lock is granted for it until it is
-	// done: see [Lock.ReleaseExit]. Then the error is [ErrRoundDone], also for calls that wait. The
-	// group remembers the last 16 rounds of a lock for 400 days.
+	// Round identifies one scheduled run of a recurring job, such as "2026-12-22". The lock is granted for a round
+	// only until that round is done (see [Lock.ReleaseExit]). After that, calls fail with [ErrRoundDone], including
+	// those that are already waiting. The cluster retains the last 16 rounds of a lock for 400 days.
 	Round    string
-	Attempts int           // how often the round may run until it is done; 0 means 1
-	Next     time.Duration // until the next round is due; only people and alerts see it
+	Attempts int           // maximum number of runs of the round; zero means 1
+	Next     time.Duration // time until the next round is due; used only for display and alerts
 
-	// TTL is how long the lock stays taken after the machine of its holder has failed: 1 s to 24 h.
-	// 0 means 15 s. The sidecar renews the lock while the program runs, even if it hangs, so TTL
-	// does not limit the work. The lock survives an outage of the sidecar that is shorter than the
-	// TTL.
+	// TTL is how long the lock remains held after the holder's machine fails. It must be between 1 s and 24 h; zero
+	// means 15 s. The sidecar renews the lock for as long as the program is running, even if it hangs, so TTL does
+	// not limit the duration of the work. The lock survives a sidecar outage that is shorter than the TTL.
 	TTL time.Duration
-	// Grace is the time between the end of the context and the moment at which others may have the
-	// lock. The work must stop within it. 0 means 2 % of the TTL, and at least 50 ms. The maximum
-	// is half of the TTL.
+	// Grace is the time between the cancellation of the lock's context and the earliest moment at which another
+	// client can acquire the lock. The work must stop within this period. Zero means 2% of the TTL, but at least 50
+	// ms. The maximum is half the TTL.
 	Grace time.Duration
 
-	Owner    string            // shown to people; "" means that of the client, see [WithOwner]
-	Metadata map[string]string // shown to people; up to 4 KiB
+	Owner    string            // human-readable; defaults to the client's owner (see [WithOwner])
+	Metadata map[string]string // informational; at most 4 KiB
 
-	// OnQueued is called with the position in the queue, from 1, whenever it changes. Lock returns
-	// only after OnQueued has returned.
+	// OnQueued is called with the 1-based position in the queue whenever that position changes. Lock does not return
+	// until OnQueued has returned.
 	OnQueued func(position int)
-	// OnJeopardy is called when the sidecar cannot renew the lock and less than half of the TTL is
-	// left. It gets the time until the context ends. It is not called after Release.
+	// OnJeopardy is called when the sidecar cannot renew the lock and less than half of the TTL remains. validFor is
+	// the time until the lock's context is canceled. OnJeopardy is not called after Release.
 	OnJeopardy func(validFor time.Duration, reason string)
 }
 
-// HoldOptions are the options of [Client.LockAll] and [Client.Campaign]. The fields are those of
-// [LockOptions] that have a meaning there.
+// HoldOptions configures [Client.LockAll] and [Client.Campaign]. Each field has the same meaning as in [LockOptions].
 type HoldOptions struct {
-	TTL        time.Duration // 0 means 15 s
-	Grace      time.Duration // 0 means 2 % of the TTL, and at least 50 ms
-	Owner      string        // "" means that of the client
+	TTL        time.Duration // zero means 15 s
+	Grace      time.Duration // zero means 2% of the TTL, but at least 50 ms
+	Owner      string        // defaults to the client's owner
 	Metadata   map[string]string
 	OnQueued   func(position int)
 	OnJeopardy func(validFor time.Duration, reason string)
 }
 
-// form returns the parameters of the HTTP API. owner is the default.
-func (o *HoldOptions) form(owner string) url.Values {
-	return parameters("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata)
+// params returns the options as HTTP API parameters. owner is used if o.Owner is empty.
+func (o *HoldOptions) params(owner string) url.Values {
+	return buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata)
 }
 
-// split returns the options that several locks have, too, and the parameters for the others.
+// split returns the options that are shared with [HoldOptions], and the remaining ones as HTTP API parameters.
 func (o *LockOptions) split() (HoldOptions, url.Values) {
-	form := parameters("limit", o.Limit, "round", o.Round, "attempts", o.Attempts, "next", o.Next)
+	form := buildParams("limit", o.Limit, "round", o.Round, "attempts", o.Attempts, "next", o.Next)
 	if o.Limit == NoLimit {
 		form.Del("limit")
 		form.Set("mode", "shared")
@@ -77,62 +75,62 @@ func (o *LockOptions) split() (HoldOptions, url.Values) {
 		OnJeopardy: o.OnJeopardy}, form
 }
 
-// defaultGrace returns the grace for [HoldOptions].Grace 0.
+// defaultGrace returns the grace period to use when [HoldOptions].Grace is zero.
 func defaultGrace(ttl time.Duration) time.Duration { return max(50*time.Millisecond, ttl/50) }
 
-// Lock is a held lock. It is renewed until [Lock.Release]. Its methods may be called concurrently.
+// Lock is a held lock. It is renewed automatically until [Lock.Release] is called. It is safe for concurrent use by
+// multiple goroutines.
 type Lock struct{ *grant }
 
-// ReleaseUnused is like Release, but the run of the round does not count. Call it if the work under the
-// lock has not begun, for example because a program could not be started.
-func (l *Lock) ReleaseUnused(ctx context.Context) error { return l.letGo(ctx, unused) }
-
-// ReleaseExit is like Release, and says how the round ended: 0 means that it is done, and 1 to 255 that
-// it has failed. After a plain Release, a round counts as lost. During an outage, ReleaseExit waits for the
-// group until ctx ends, and for up to an hour. It does not if the lock had been lost before.
-func (l *Lock) ReleaseExit(ctx context.Context, code uint8) error {
-	return l.letGo(ctx, url.Values{"exit": {strconv.Itoa(int(code))}})
+// ReleaseUnused is like Release, but does not count this run against the round's attempts. Call it if the work never
+// started, for example because a program could not be executed.
+func (l *Lock) ReleaseUnused(ctx context.Context) error {
+	return l.releaseWithParams(ctx, unusedParams)
 }
 
-// Lock waits in the queue until it has acquired a lock. ctx only limits the wait: its end has no
-// effect on a lock that has been granted. If ctx ends before that, the call leaves the queue, which
-// can take up to a second. Its error matches [ErrHeld] if others had the lock.
+// ReleaseExit is like Release, but also records the result of the round: code 0 marks it as done, and 1 to 255 as
+// failed. A round that is released with Release counts as lost. During an outage, ReleaseExit waits for the cluster
+// until ctx is done, for at most an hour, unless the lock has already been lost.
+func (l *Lock) ReleaseExit(ctx context.Context, code uint8) error {
+	return l.releaseWithParams(ctx, url.Values{"exit": {strconv.Itoa(int(code))}})
+}
+
+// Lock acquires the named lock, waiting in the queue if necessary. ctx bounds only the wait; canceling it has no
+// effect once the lock is granted. If ctx is done first, the call leaves the queue, which can take up to a second,
+// and the error matches [ErrHeld] if the lock was held by another client.
 //
-// The lock is held until [Lock.Release]. Do the work under [Lock.Context], which ends before
-// anybody else can have the lock. Call Release after a loss, too: until then the lock may stay
-// taken so that the work can stop.
+// The lock is held until [Lock.Release] is called. Run the work under [Lock.Context], which is canceled before
+// another client can acquire the lock. Call Release even if the lock is lost: until then, the lock may remain
+// unavailable to others so that the work has time to stop.
 //
-// Lock.Context has the values of ctx, but does not end with it, for example when a signal stops the
-// program. For work that must end with ctx, too, use [Client.With], or take the lock in a session:
-// [Client.NewSession].
+// Lock.Context inherits the values of ctx but not its cancellation, such as on a shutdown signal. If the work must
+// also stop when ctx is done, use [Client.With] or acquire the lock through [Client.NewSession].
 //
-// If a program never calls Release, others wait for as long as it runs. [Client.With] does not
-// forget it. When the program exits or crashes, a sidecar on the same machine frees the lock at
-// once. When the machine fails, the lock is free after the TTL.
+// If a program never calls Release, other clients wait for as long as it runs; [Client.With] releases the lock
+// automatically. When the program exits or crashes, a sidecar on the same machine releases the lock immediately. When
+// the machine fails, the lock expires after its TTL.
 func (c *Client) Lock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return c.lock(ctx, name, o, false)
 }
 
-// TryLock is like [Client.Lock] but does not wait. If others have the lock, it returns [ErrHeld] at
-// once, as an [*Error] with the holders. If no sidecar answers, it retries for up to 10 s, see
-// [WithRetryFor].
+// TryLock is like [Client.Lock] but does not wait. If the lock is held, it immediately returns an [*Error] that
+// matches [ErrHeld] and lists the holders. If no sidecar responds, it retries for up to 10 s (see [WithRetryFor]).
 func (c *Client) TryLock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return c.lock(ctx, name, o, true)
 }
 
 func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	if why := missingUnit("Next", o.Next); why != "" {
-		return nil, invalid("acquire lock "+name, api.InvalidRound, why)
+	if msg := checkDurationUnit("Next", o.Next); msg != "" {
+		return nil, newInvalidError("acquire lock "+name, api.InvalidRound, msg)
 	}
 	options, form := o.split()
 	return asLock(c.acquire(ctx, KindLock, []string{name}, form, options, noWait))
 }
 
-// With calls f while it holds a lock, and then releases the lock. It waits for the lock like
-// [Client.Lock]. The context of f ends with ctx, or when the lock is lost: f must then return.
+// With acquires a lock as [Client.Lock] does, calls f, and then releases the lock. The context passed to f is
+// canceled when ctx is done or the lock is lost, at which point f must return.
 //
-// It returns the error of f. If the lock was lost before f returned, the error also matches
-// [ErrLost].
+// With returns the error from f. If the lock was lost before f returned, the error also matches [ErrLost].
 func (c *Client) With(
 	ctx context.Context, name string, o LockOptions, f func(ctx context.Context, l *Lock) error,
 ) (err error) {
@@ -140,28 +138,28 @@ func (c *Client) With(
 	if err != nil {
 		return err
 	}
-	l.endWith(ctx)
-	defer func() { // also if f panics
-		if released := l.Release(ctx); errors.Is(released, ErrLost) {
-			err = errors.Join(err, released)
+	l.cancelWhenDone(ctx)
+	defer func() { // runs even if f panics
+		if releaseErr := l.Release(ctx); errors.Is(releaseErr, ErrLost) {
+			err = errors.Join(err, releaseErr)
 		}
 	}()
 	return f(l.Context(), l)
 }
 
-// LockAll is like [Client.Lock] for several locks at once, up to 16. It gets all or none. While it
-// waits, it holds nothing, so programs that take all their locks with one call never deadlock.
+// LockAll is like [Client.Lock] but acquires up to 16 locks atomically: it gets all of them or none. It holds no lock
+// while it waits, so programs that acquire all their locks in a single call cannot deadlock.
 //
-// The locks are one [Lock]: they have one holder and one fencing token, and are released and lost
-// together. After each minute without success the call leaves the queues for a second, so that it
-// does not keep the free locks from others. So if one of the queues always takes longer than a
-// minute, the call waits until ctx ends.
+// The locks are represented by a single [Lock]. They share one holder and one fencing token, and are released or lost
+// together. After each minute of waiting, the call leaves the queues for a second so that it does not block other
+// clients from the locks that are free. As a result, if the wait for one of the locks always exceeds a minute, the
+// call blocks until ctx is done.
 func (c *Client) LockAll(ctx context.Context, names []string, o HoldOptions) (*Lock, error) {
 	return asLock(c.acquire(ctx, KindLock, names, url.Values{}, o, false))
 }
 
-// TryLockAll is like [Client.LockAll] but does not wait. If others have one of the locks, it
-// returns [ErrHeld] at once.
+// TryLockAll is like [Client.LockAll] but does not wait. If any of the locks is held, it returns [ErrHeld]
+// immediately.
 func (c *Client) TryLockAll(ctx context.Context, names []string, o HoldOptions) (*Lock, error) {
 	return asLock(c.acquire(ctx, KindLock, names, url.Values{}, o, true))
 }
@@ -173,22 +171,23 @@ func asLock(g *grant, err error) (*Lock, error) {
 	return &Lock{g}, nil
 }
 
-// check returns an error if a time lacks its unit, or if the grace leaves too little time for
-// renewals.
-func (o *HoldOptions) check(call string) error {
+// validate returns an error if a duration appears to be missing its unit, or if the grace period leaves too little
+// time for renewals.
+func (o *HoldOptions) validate(call string) error {
 	ttl := cmp.Or(o.TTL, defaultTTL)
-	why := cmp.Or(missingUnit("the TTL", o.TTL), missingUnit("Grace", o.Grace))
-	if why == "" && (o.Grace < 0 || o.Grace > ttl/2) {
-		why = fmt.Sprintf("Grace may be up to half of the TTL, which is %s", ttl)
+	msg := cmp.Or(checkDurationUnit("the TTL", o.TTL), checkDurationUnit("Grace", o.Grace))
+	if msg == "" && (o.Grace < 0 || o.Grace > ttl/2) {
+		msg = fmt.Sprintf("Grace may be up to half of the TTL, which is %s", ttl)
 	}
-	if why != "" {
-		return invalid(call, api.InvalidTTL, why)
+	if msg != "" {
+		return newInvalidError(call, api.InvalidTTL, msg)
 	}
 	return nil
 }
 
-// missingUnit returns an error text for a time such as 30, which is 30 ns; "" for all others.
-func missingUnit(name string, d time.Duration) string {
+// checkDurationUnit returns an error message if d is so small that the caller probably forgot the unit (30 means 30
+// ns). Otherwise it returns "".
+func checkDurationUnit(name string, d time.Duration) string {
 	if d <= 0 || d >= time.Microsecond {
 		return ""
 	}

@@ -25,31 +25,31 @@ func TestMain(m *testing.M) {
 	}
 	testenv.SetParallel(6)
 	os.Exit(chaos.Around(func() int {
-		s := &suite{}
-		defer s.end()
-		defaultBase = "http://" + chaos.Start(s, 1).Nodes[0].API
+		s := &suiteTB{}
+		defer s.runCleanups()
+		defaultBaseURL = "http://" + chaos.Start(s, 1).Nodes[0].API
 		return m.Run()
 	}))
 }
 
-// suite is what a group that is shared by all tests is started with.
-type suite struct {
+// suiteTB is the testing.TB with which TestMain starts the cluster that all tests share.
+type suiteTB struct {
 	testing.TB
 	cleanups []func()
 }
 
-func (s *suite) Helper()          {}
-func (s *suite) Failed() bool     { return false }
-func (s *suite) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
+func (s *suiteTB) Helper()          {}
+func (s *suiteTB) Failed() bool     { return false }
+func (s *suiteTB) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
 
-func (s *suite) Fatal(args ...any) {
+func (s *suiteTB) Fatal(args ...any) {
 	fmt.Fprintln(os.Stderr, args...)
-	s.end()
+	s.runCleanups()
 	os.Exit(1)
 }
-func (s *suite) Fatalf(format string, args ...any) { s.Fatal(fmt.Sprintf(format, args...)) }
+func (s *suiteTB) Fatalf(format string, args ...any) { s.Fatal(fmt.Sprintf(format, args...)) }
 
-func (s *suite) TempDir() string {
+func (s *suiteTB) TempDir() string {
 	dir, err := os.MkdirTemp("", "sidelock-client-")
 	if err != nil {
 		s.Fatal(err)
@@ -58,7 +58,7 @@ func (s *suite) TempDir() string {
 	return dir
 }
 
-func (s *suite) end() {
+func (s *suiteTB) runCleanups() {
 	for len(s.cleanups) > 0 {
 		last := len(s.cleanups) - 1
 		f := s.cleanups[last]

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-func electionAt(index int, leader string) string {
+func electionJSON(index int, leader string) string {
 	return fmt.Sprintf(
 		`{"name":"scheduler","leader":{"owner":%q,"value":"v","token":%d,"held_ms":1,"expires_in_ms":2,"metadata":{}},"candidates":[],"index":%d}`, leader, index, index)
 }
 
-// observed runs Observe and notes what it yields.
-func observed(c *Client) (seen *[]string, stop func()) {
+// startObserver runs Observe in the background and records what it yields.
+func startObserver(c *Client) (seen *[]string, stop func()) {
 	ctx, cancel := context.WithCancel(background)
 	done := make(chan struct{})
 	seen = new([]string)
@@ -35,32 +35,32 @@ func observed(c *Client) (seen *[]string, stop func()) {
 	return seen, func() { cancel(); <-done }
 }
 
-func TestObserveYieldsTheStateAndThenEachChange(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		seen, stop := observed(s.client())
-		first := s.next("GET /v1/elections/scheduler")
+func TestObserve_YieldsStateThenChanges(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		seen, stop := startObserver(s.newClient())
+		first := s.expect("GET /v1/elections/scheduler")
 		if first.query.Has("index") || first.query.Has("wait") {
 			t.Errorf("first asked with %v", first.query)
 		}
-		first.answer(200, electionAt(5, "a"))
-		second := s.next("GET /v1/elections/scheduler")
+		first.respond(200, electionJSON(5, "a"))
+		second := s.expect("GET /v1/elections/scheduler")
 		if second.query.Get("index") != "5" || second.query.Get("wait") != "30s" {
 			t.Errorf("then asked with %v", second.query)
 		}
 		time.Sleep(30 * time.Second)
-		second.answer(200, electionAt(5, "a")) // nothing has happened
-		third := s.next("GET /v1/elections/scheduler")
-		third.answer(200, `{"name":"scheduler","leader":null,"candidates":[],"index":9}`)
-		s.next("GET /v1/elections/scheduler").refuse(503, "no_leader")
-		fourth := s.next("GET /v1/elections/scheduler")
+		second.respond(200, electionJSON(5, "a")) // no change
+		third := s.expect("GET /v1/elections/scheduler")
+		third.respond(200, `{"name":"scheduler","leader":null,"candidates":[],"index":9}`)
+		s.expect("GET /v1/elections/scheduler").reject(503, "no_leader")
+		fourth := s.expect("GET /v1/elections/scheduler")
 		if fourth.query.Get("index") != "9" {
 			t.Errorf("after an outage asked with %v", fourth.query)
 		}
-		fourth.answer(200, electionAt(12, "b"))
-		s.next("GET /v1/elections/scheduler").answer(200, electionAt(3, "c")) // a group begun anew
-		last := s.next("GET /v1/elections/scheduler")
+		fourth.respond(200, electionJSON(12, "b"))
+		s.expect("GET /v1/elections/scheduler").respond(200, electionJSON(3, "c")) // a new cluster, with a lower index
+		last := s.expect("GET /v1/elections/scheduler")
 		stop()
-		if !last.gone() {
+		if !last.isClosed() {
 			t.Error("the last request goes on")
 		}
 		if want := "[a nobody b c end]"; fmt.Sprint(*seen) != want {
@@ -69,11 +69,11 @@ func TestObserveYieldsTheStateAndThenEachChange(t *testing.T) {
 	})
 }
 
-func TestObserveEndsWithARefusal(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		seen, stop := observed(s.client())
+func TestObserve_Rejected_YieldsErrorAndStops(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		seen, stop := startObserver(s.newClient())
 		defer stop()
-		s.next("GET /v1/elections/scheduler").refuse(403, "forbidden")
+		s.expect("GET /v1/elections/scheduler").reject(403, "forbidden")
 		synctest.Wait()
 		if len(*seen) != 2 || (*seen)[1] != "end" {
 			t.Errorf("%v", *seen)
@@ -81,12 +81,12 @@ func TestObserveEndsWithARefusal(t *testing.T) {
 	})
 }
 
-func TestObserveOfWhatDoesNotWaitIsNoTightLoop(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		_, stop := observed(s.client())
+func TestObserve_ServerDoesNotBlock_AvoidsBusyLoop(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		_, stop := startObserver(s.newClient())
 		began := time.Now()
 		for range 20 {
-			s.next("GET /v1/elections/scheduler").answer(200, electionAt(5, "a"))
+			s.expect("GET /v1/elections/scheduler").respond(200, electionJSON(5, "a"))
 		}
 		if took := time.Since(began); took < 15*time.Second {
 			t.Errorf("20 questions in %s", took)

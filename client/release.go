@@ -10,108 +10,108 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// unused is the query of a release under whose grant no work ran, so that its round may run again.
-var unused = url.Values{"unused": {"true"}}
+// unusedParams marks a release as one under which no work ran, so that its round may run again.
+var unusedParams = url.Values{"unused": {"true"}}
 
-// end releases a name. It retries until ctx ends. query describes the work, as [unused] does.
-func (c *Client) end(ctx context.Context, kind Kind, name, lease string, query url.Values) error {
+// sendRelease releases a resource, retrying until ctx is done. query describes the outcome of the work, as in
+// [unusedParams].
+func (c *Client) sendRelease(ctx context.Context, kind Kind, name, lease string, query url.Values) error {
 	r := newRequest("release", http.MethodDelete, kind, name)
-	r.lease, r.query, r.do = lease, query, "release"
-	r.within = releaseWithin / 2 // leaves time for another connection, if this one is dead
+	r.lease, r.query, r.pipelineOp = lease, query, "release"
+	r.timeout = releaseTimeout / 2 // leave time to try another connection if this one is dead
 	err := c.do(ctx, &r, new(api.Released), forever)
 	if !errors.Is(err, ErrUnavailable) {
-		c.unanswered.Store(nil)
+		c.releaseTimedOutAt.Store(nil)
 	}
-	if refused, ok := errors.AsType[*Error](err); ok && refused.Code == api.LeaseEnded &&
-		(refused.Reason == reasonReleased || refused.Reason == reasonDisconnected) {
-		return nil // an earlier attempt, or the end of a stream, has released it
+	if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.LeaseEnded &&
+		(apiErr.Reason == reasonReleased || apiErr.Reason == reasonDisconnected) {
+		return nil // already released by an earlier attempt or a closed stream
 	}
 	return err
 }
 
-// answersRelease reports whether err is the group's answer to a release. After any other error the
-// name is still taken. Examples are an API key that is refused or cannot be read, an internal
-// error, and an answer of another program.
-func answersRelease(err error) bool {
-	var refused *Error
-	return err == nil || finalRefusal(err) && errors.As(err, &refused) && refused.Code != "" && refused.Status < 500 &&
+// isFinalReleaseResult reports whether err is the cluster's definitive response to a release. After any other error
+// the resource may still be held. Examples are a rejected or unreadable API key, an internal error, and a response
+// from something other than a sidecar.
+func isFinalReleaseResult(err error) bool {
+	var apiErr *Error
+	return err == nil || isFinalRejection(err) && errors.As(err, &apiErr) && apiErr.Code != "" && apiErr.Status < 500 &&
 		!errors.Is(err, ErrForbidden)
 }
 
-// releaseUntilAnswered repeats a release until the group answers it or ctx ends. It is for work in
-// the background, and does not report retries. If a sidecar refuses it, for example because of the
-// API key, the lease ends with its TTL, and so do the retries.
+// retryRelease retries a release until the cluster responds or ctx is done. It runs in the background and does not
+// report its retries. If a sidecar keeps rejecting the request, for example because of the API key, it gives up after
+// the TTL, when the lease expires anyway.
 //
-// The program may have acquired the name again in the meantime. The release cannot affect the new
-// grant, because each grant has a lease of its own.
-func (c *Client) releaseUntilAnswered(ctx context.Context, ttl time.Duration,
+// The program may have reacquired the resource in the meantime. The release cannot affect the new grant, because
+// every grant has its own lease.
+func (c *Client) retryRelease(ctx context.Context, ttl time.Duration,
 	release func(context.Context, *Client) error) {
 	quiet := *c
 	quiet.onRetry = nil
-	began := c.now()
+	start := c.now()
 	for failures := 1; ctx.Err() == nil; failures++ {
 		select {
-		case c.releasing <- struct{}{}:
+		case c.releaseSem <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		err := release(ctx, &quiet) // returns only when a sidecar has answered, or ctx has ended
-		<-c.releasing
-		if answersRelease(err) || c.now().since(began) > ttl {
+		err := release(ctx, &quiet) // blocks until a sidecar responds or ctx is done
+		<-c.releaseSem
+		if isFinalReleaseResult(err) || c.now().since(start) > ttl {
 			return
 		}
-		sleep(ctx, pause(failures, err))
+		sleep(ctx, retryBackoff(failures, err))
 	}
 }
 
-// outageContext returns the context for releasing a lease in the background.
-func outageContext(ttl time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(context.Background(), longestOutage+ttl, errTimeout)
+// backgroundReleaseContext returns the context that bounds a background release.
+func backgroundReleaseContext(ttl time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(context.Background(), maxOutageDuration+ttl, errTimeout)
 }
 
-// giveBack releases a lease and ends the calls of [grant.Release], at the latest after
-// [releaseWithin], or [longestOutage] for the end of a round that is not lost. If nobody has answered by then, it
-// continues until ctx ends. The name may otherwise stay taken for a TTL of hours, also for this
-// program.
+// runRelease releases a lease and unblocks the callers of [grant.Release]. They wait for at most [releaseTimeout], or
+// [maxOutageDuration] if the release carries the exit code of a round that is not lost. If there is no response by
+// then, runRelease keeps retrying until ctx is done. Otherwise the resource could remain held for a TTL of hours,
+// even against this program.
 //
-// A program that ends may release thousands of locks one after the other. Without a Raft leader,
-// only the first call waits.
-func (g *grant) giveBack(ctx context.Context, ttl time.Duration, release func(context.Context, *Client) error) {
-	within := releaseWithin
-	if last := g.c.unanswered.Load(); g.tellsExit() && !errors.Is(context.Cause(g.work), ErrLost) {
-		within = longestOutage
-	} else if last != nil && g.c.now().since(*last) < releaseWithin {
-		within = 0
+// A program that is shutting down may release thousands of locks sequentially, so only the first release waits when
+// there is no Raft leader.
+func (g *grant) runRelease(ctx context.Context, ttl time.Duration, release func(context.Context, *Client) error) {
+	timeout := releaseTimeout
+	if last := g.c.releaseTimedOutAt.Load(); g.hasExitCode() && !errors.Is(context.Cause(g.ctx), ErrLost) {
+		timeout = maxOutageDuration
+	} else if last != nil && g.c.now().since(*last) < releaseTimeout {
+		timeout = 0
 	}
-	first, cancel := context.WithTimeoutCause(ctx, within, errTimeout)
-	err := release(first, g.c)
+	firstCtx, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
+	err := release(firstCtx, g.c)
 	cancel()
-	if now := g.c.now(); within > 0 && errors.Is(err, ErrUnavailable) {
-		g.c.unanswered.Store(&now)
+	if now := g.c.now(); timeout > 0 && errors.Is(err, ErrUnavailable) {
+		g.c.releaseTimedOutAt.Store(&now)
 	}
-	if g.result = err; g.lostBy(err) != nil {
-		g.result = g.lostBy(err)
+	if g.releaseErr = err; g.asLostError(err) != nil {
+		g.releaseErr = g.asLostError(err)
 	}
-	close(g.done)
-	if !answersRelease(err) {
-		g.c.releaseUntilAnswered(ctx, ttl, release)
+	close(g.releaseDone)
+	if !isFinalReleaseResult(err) {
+		g.c.retryRelease(ctx, ttl, release)
 	}
 }
 
-// abandon releases in the background what a failed call may have been granted. Otherwise the name
-// would stay taken for a TTL. During an outage each call may fail. Above
-// [maxAbandoned] only the first ones are released: they are the most likely to have reached the
-// group.
+// abandon releases, in the background, whatever a failed acquire may have been granted, which would otherwise remain
+// held for a TTL. Since every call may fail during an outage, at most [maxAbandoned] are handled concurrently and
+// later ones are dropped: the earliest are the most likely to have reached the cluster.
 func (c *Client) abandon(kind Kind, name, lease string, ttl time.Duration) {
 	select {
-	case c.abandoned <- struct{}{}:
+	case c.abandonSem <- struct{}{}:
 	default:
 		return
 	}
-	defer func() { <-c.abandoned }()
-	ctx, cancel := outageContext(ttl)
+	defer func() { <-c.abandonSem }()
+	ctx, cancel := backgroundReleaseContext(ttl)
 	defer cancel()
-	c.releaseUntilAnswered(ctx, ttl, func(ctx context.Context, c *Client) error {
-		return c.end(ctx, kind, name, lease, unused)
+	c.retryRelease(ctx, ttl, func(ctx context.Context, c *Client) error {
+		return c.sendRelease(ctx, kind, name, lease, unusedParams)
 	})
 }

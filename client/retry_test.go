@@ -16,15 +16,15 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// reading is a read under way.
-type reading struct {
+// pendingRead is a read that is running in the background.
+type pendingRead struct {
 	state *api.Lock
 	err   error
 	done  chan struct{}
 }
 
-func get(ctx context.Context, c *Client) *reading {
-	r := &reading{done: make(chan struct{})}
+func startRead(ctx context.Context, c *Client) *pendingRead {
+	r := &pendingRead{done: make(chan struct{})}
 	go func() {
 		defer close(r.done)
 		r.state, r.err = getLock(ctx, c, "nightly")
@@ -32,78 +32,78 @@ func get(ctx context.Context, c *Client) *reading {
 	return r
 }
 
-func (c *call) free() {
-	c.answer(200, `{"name":"nightly","state":"free","limit":null,"holders":[],"queue":[],"index":1}`)
+func (c *fakeRequest) respondFree() {
+	c.respond(200, `{"name":"nightly","state":"free","limit":null,"holders":[],"queue":[],"index":1}`)
 }
 
-// A call is repeated with the same lease, so that it has one effect.
-func TestRetry_NoAnswer_RepeatsWithSameLease(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+// A retry uses the same lease ID, so the request takes effect only once.
+func TestRetry_NoResponse_IsIdempotent(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		done := make(chan error, 1)
 		go func() {
 			parameters := url.Values{"lease": {newLeaseID()}}
-			done <- s.client().Call(background, http.MethodPost, "/v1/leases", parameters, new(api.LeaseGrant))
+			done <- s.newClient().Call(background, http.MethodPost, "/v1/leases", parameters, new(api.LeaseGrant))
 		}()
-		first := s.next("POST /v1/leases")
+		first := s.expect("POST /v1/leases")
 		first.abort()
 		for _, refusal := range []struct {
 			status int
 			code   string
 		}{{503, "no_leader"}, {504, "outcome_unknown"}, {429, "overloaded"}, {503, "draining"}} {
-			c := s.next("POST /v1/leases")
+			c := s.expect("POST /v1/leases")
 			if c.lease != first.lease || c.lease == "" {
 				t.Errorf("the lease %q after %q", c.lease, first.lease)
 			}
-			c.refuse(refusal.status, refusal.code, `"lease":"`+c.lease+`"`)
+			c.reject(refusal.status, refusal.code, `"lease":"`+c.lease+`"`)
 		}
-		half := s.next("POST /v1/leases")
-		half.do(func() {
+		half := s.expect("POST /v1/leases")
+		half.runInHandler(func() {
 			half.w.Header().Set("Content-Type", "application/json")
 			half.w.Header().Set("Content-Length", "500")
 			half.w.WriteHeader(201)
 			_, _ = half.w.Write([]byte(`{"lease":"x"`))
 		})
 		half.abort()
-		s.next("POST /v1/leases").answer(200, `{"lease":"x","ttl_ms":15000,"valid_for_ms":15000}`)
+		s.expect("POST /v1/leases").respond(200, `{"lease":"x","ttl_ms":15000,"valid_for_ms":15000}`)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-func TestRetry_NoSidecar_PausesGrowAndEnd(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+func TestRetry_SidecarDown_BacksOffThenGivesUp(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		s.down.Store(true)
 		var at []time.Time
 		began := time.Now()
-		c := s.client(WithOnRetry(func(error) { at = append(at, time.Now()) }))
+		c := s.newClient(WithOnRetry(func(error) { at = append(at, time.Now()) }))
 		_, err := getLock(background, c, "nightly")
 		synctest.Wait()
 		if !errors.Is(err, ErrUnavailable) || !errors.Is(err, errRefused) {
 			t.Errorf("%v", err)
 		}
-		if took := time.Since(began); took < defaultRetryFor || took > defaultRetryFor+shortestPause {
+		if took := time.Since(began); took < defaultRetryTimeout || took > defaultRetryTimeout+minBackoff {
 			t.Errorf("it gave up after %s", took)
 		}
 		if len(at) < 6 || len(at) > 20 {
 			t.Errorf("%d tries", len(at))
 		}
 		for i := 1; i < len(at); i++ {
-			if d := at[i].Sub(at[i-1]); d < firstPause/2 || d > longestPause {
+			if d := at[i].Sub(at[i-1]); d < initialBackoff/2 || d > maxBackoff {
 				t.Errorf("a pause of %s", d)
 			}
 		}
 	})
 }
 
-func TestRetry_ContextEnds_ReturnsAtOnce(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+func TestRetry_ContextDone_ReturnsImmediately(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		ctx, cancel := context.WithTimeout(background, 3*time.Second)
 		defer cancel()
 		began := time.Now()
-		r := get(ctx, s.client())
-		s.next("GET /v1/locks/nightly").refuse(503, "no_leader")
-		s.next("GET /v1/locks/nightly")
+		r := startRead(ctx, s.newClient())
+		s.expect("GET /v1/locks/nightly").reject(503, "no_leader")
+		s.expect("GET /v1/locks/nightly")
 		<-r.done
 		if took := time.Since(began); took != 3*time.Second {
 			t.Errorf("after %s", took)
@@ -115,55 +115,55 @@ func TestRetry_ContextEnds_ReturnsAtOnce(t *testing.T) {
 	})
 }
 
-func TestRetry_SidecarHangs_IsAskedAgain(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		r := get(background, s.client(WithRetryFor(time.Minute)))
+func TestRetry_SidecarHangs_Retries(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		r := startRead(background, s.newClient(WithRetryFor(time.Minute)))
 		began := time.Now()
-		hung := s.next("GET /v1/locks/nightly")
-		again := s.next("GET /v1/locks/nightly")
-		if took := time.Since(began); took < answerWithin || took > answerWithin+time.Second || !hung.gone() {
-			t.Errorf("again after %s, hung up: %v", took, hung.gone())
+		hung := s.expect("GET /v1/locks/nightly")
+		again := s.expect("GET /v1/locks/nightly")
+		if took := time.Since(began); took < responseTimeout || took > responseTimeout+time.Second || !hung.isClosed() {
+			t.Errorf("again after %s, hung up: %v", took, hung.isClosed())
 		}
-		again.free()
+		again.respondFree()
 		if <-r.done; r.err != nil {
 			t.Error(r.err)
 		}
 	})
 }
 
-func TestRetry_Refused_IsFinal(t *testing.T) {
+func TestRetry_Rejected_IsNotRetried(t *testing.T) {
 	for code, tc := range map[string]struct {
 		status int
 		is     error
 	}{"invalid_name": {400, ErrInvalid}, "stale_token": {412, ErrStaleToken}, "forbidden": {403, ErrForbidden},
 		"internal": {500, nil}} {
-		in(t, func(t *testing.T, s *sidecar) {
-			r := get(background, s.client())
-			s.next("GET /v1/locks/nightly").refuse(tc.status, code, `"retryable":true`)
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			r := startRead(background, s.newClient())
+			s.expect("GET /v1/locks/nightly").reject(tc.status, code, `"retryable":true`)
 			<-r.done
 			var refused *Error
 			if !errors.As(r.err, &refused) || refused.Code != code || tc.is != nil && !errors.Is(r.err, tc.is) {
 				t.Errorf("%s: %v", code, r.err)
 			}
-			s.quiet()
+			s.expectNoRequest()
 		})
 	}
 }
 
-func TestLeaseIDsAreInNoText(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+func TestLeaseID_NeverAppearsInOutput(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		var told []error
-		c := s.client(WithOnRetry(func(err error) { told = append(told, err) }))
-		h, stream := s.holding(background, c, LockOptions{})
+		c := s.newClient(WithOnRetry(func(err error) { told = append(told, err) }))
+		h, stream := s.acquireLock(background, c, LockOptions{})
 		texts := []string{fmt.Sprintf("%v %+v %#v %s", h, h, h, h), fmt.Sprintf("%v %+v %#v %s", *h, *h, *h, *h)}
 		done := make(chan error, 1)
 		go func() { done <- h.Release(background) }()
-		release := s.next("DELETE /v1/locks/nightly")
+		release := s.expect("DELETE /v1/locks/nightly")
 		release.abort()
-		s.next(release.what).answer(504, `{"code":"outcome_unknown","title":"t","detail":"d","lease":"`+stream.lease+`"}`)
-		s.next(release.what).refuse(410, "lease_ended", `"reason":"expired"`, `"lease":"`+stream.lease+`"`)
+		s.expect(release.route).respond(504, `{"code":"outcome_unknown","title":"t","detail":"d","lease":"`+stream.lease+`"}`)
+		s.expect(release.route).reject(410, "lease_ended", `"reason":"expired"`, `"lease":"`+stream.lease+`"`)
 		err := <-done
-		synctest.Wait() // told is complete
+		synctest.Wait() // wait for all callbacks
 		for _, e := range append(told, err) {
 			texts = append(texts, fmt.Sprintf("%v %+v %#v", e, e, e))
 		}
@@ -178,11 +178,11 @@ func TestLeaseIDsAreInNoText(t *testing.T) {
 	})
 }
 
-func TestWithOnRetry_ManyLocksInOutage_IsCalledSeldom(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+func TestWithOnRetry_ManyLocksInOutage_IsRateLimited(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		s.down.Store(true)
 		var reports atomic.Int32
-		c := s.client(WithOnRetry(func(error) { reports.Add(1) }))
+		c := s.newClient(WithOnRetry(func(error) { reports.Add(1) }))
 		var all sync.WaitGroup
 		for i := range 1000 {
 			all.Go(func() {

@@ -7,41 +7,43 @@ import (
 	"sync"
 )
 
-// Session holds locks that end together, for work that takes one lock after the other and needs all
-// of them. If one is lost, the contexts of all end. Its methods may be called concurrently.
+// Session is a set of locks that are canceled together. It is for work that acquires locks one at a time and depends
+// on all of them: if one is lost, the contexts of all are canceled. It is safe for concurrent use by multiple
+// goroutines.
 //
-// To take several locks at once, use [Client.LockAll]: unlike a session, it never deadlocks.
+// If the locks are known in advance, use [Client.LockAll], which unlike a session cannot deadlock.
 type Session struct {
-	c    *Client
-	work context.Context
-	stop context.CancelCauseFunc
+	c      *Client
+	ctx    context.Context
+	cancel context.CancelCauseFunc
 
 	mu    sync.Mutex
-	locks []*Lock // some may have been released
+	locks []*Lock // may include released locks
 }
 
-// NewSession returns a session without locks. Its contexts end with ctx. NewSession does not call
-// the sidecar. Call [Session.Release] in any case: until then ctx keeps the session in memory.
+// NewSession returns an empty session. The contexts of the session and its locks are canceled when ctx is done.
+// NewSession does not contact the sidecar. Always call [Session.Release]; until then, ctx keeps the session from
+// being garbage collected.
 func (c *Client) NewSession(ctx context.Context) *Session {
 	s := &Session{c: c}
-	s.work, s.stop = context.WithCancelCause(ctx)
+	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	return s
 }
 
-// Lock is like [Client.Lock], but the context of the lock also ends with the session. ctx only
-// limits the wait, which ends with the session, too.
+// Lock is like [Client.Lock], but the lock's context is also canceled with the session's. ctx bounds only the wait,
+// which is also interrupted if the session is canceled.
 func (s *Session) Lock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return s.lock(ctx, name, o, false)
 }
 
-// TryLock is like [Session.Lock] but does not wait. If the lock is taken, by this session or
-// others, it returns [ErrHeld] at once.
+// TryLock is like [Session.Lock] but does not wait. If the lock is held, even by this session, it returns [ErrHeld]
+// immediately.
 func (s *Session) TryLock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return s.lock(ctx, name, o, true)
 }
 
 func (s *Session) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	ctx, cancel := during(ctx, s.work)
+	ctx, cancel := mergeCancel(ctx, s.ctx)
 	defer cancel()
 	l, err := s.c.lock(ctx, name, o, noWait)
 	if err != nil {
@@ -50,64 +52,64 @@ func (s *Session) lock(ctx context.Context, name string, o LockOptions, noWait b
 	s.mu.Lock()
 	s.locks = append(slices.DeleteFunc(s.locks, isReleased), l)
 	s.mu.Unlock()
-	l.endWith(s.work)
-	context.AfterFunc(l.work, func() { s.endIfLost(l) })
-	if s.work.Err() != nil { // Release may have missed this lock
+	l.cancelWhenDone(s.ctx)
+	context.AfterFunc(l.ctx, func() { s.cancelIfLost(l) })
+	if s.ctx.Err() != nil { // Release may have missed this lock
 		_ = l.ReleaseUnused(ctx)
-		return nil, contextError(s.work, "acquire lock "+name, nil)
+		return nil, contextError(s.ctx, "acquire lock "+name, nil)
 	}
 	return l, nil
 }
 
-// endIfLost ends the session if a lock was lost.
-func (s *Session) endIfLost(l *Lock) {
-	if cause := context.Cause(l.work); errors.Is(cause, ErrLost) {
-		s.stop(cause)
+// cancelIfLost cancels the session if l has been lost.
+func (s *Session) cancelIfLost(l *Lock) {
+	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLost) {
+		s.cancel(cause)
 	}
 }
 
-// held returns the locks that have not been released.
-func (s *Session) held() []*Lock {
+// heldLocks returns the locks that have not been released.
+func (s *Session) heldLocks() []*Lock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(s.locks), isReleased)
 }
 
-func isReleased(l *Lock) bool { return l.said.Load() != nil }
+func isReleased(l *Lock) bool { return l.releaseParams.Load() != nil }
 
-// Context returns the context for work that needs all locks of the session. It ends with the
-// context given to [Client.NewSession], with Release (cause [ErrReleased]), or when one of the locks
-// is lost (cause [*LostError]). Its Err is never late, like that of [Lock.Context].
-func (s *Session) Context() context.Context { return sessionWork{s.work, s} }
+// Context returns the context for work that depends on all of the session's locks. It is canceled when the context
+// passed to [Client.NewSession] is done, when Release is called (cause [ErrReleased]), or when any of the locks is
+// lost (cause [*LostError]). As with [Lock.Context], its Err method is never late.
+func (s *Session) Context() context.Context { return sessionContext{s.ctx, s} }
 
-type sessionWork struct {
+type sessionContext struct {
 	context.Context
 	s *Session
 }
 
-func (w sessionWork) Err() error {
-	for _, l := range w.s.held() {
+func (sc sessionContext) Err() error {
+	for _, l := range sc.s.heldLocks() {
 		if l.Context().Err() != nil {
-			w.s.endIfLost(l)
+			sc.s.cancelIfLost(l)
 		}
 	}
-	return w.Context.Err()
+	return sc.Context.Err()
 }
 
-// Release releases all locks of the session. ctx and the errors are the same as for [Lock.Release].
+// Release releases all of the session's locks. It treats ctx and reports errors as [Lock.Release] does.
 func (s *Session) Release(ctx context.Context) error {
-	_ = s.Context().Err() // records a loss that has not been noticed yet
-	s.stop(ErrReleased)
-	locks := s.held()
-	released := make(chan error, len(locks))
+	_ = s.Context().Err() // detect a missed deadline
+	s.cancel(ErrReleased)
+	locks := s.heldLocks()
+	errs := make(chan error, len(locks))
 	for _, l := range locks {
-		go func() { released <- l.Release(ctx) }()
+		go func() { errs <- l.Release(ctx) }()
 	}
-	var failed error
+	var result error
 	for range locks {
-		if err := <-released; failed == nil || errors.Is(err, ErrLost) {
-			failed = err
+		if err := <-errs; result == nil || errors.Is(err, ErrLost) {
+			result = err
 		}
 	}
-	return failed
+	return result
 }

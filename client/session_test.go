@@ -7,38 +7,38 @@ import (
 	"time"
 )
 
-// lockIn acquires the lock nightly in a session, and returns its stream.
-func (s *sidecar) lockIn(session *Session, token int) (*Lock, *call) {
+// acquireInSession acquires the lock nightly in a session, and returns its stream.
+func (s *fakeSidecar) acquireInSession(session *Session, token int) (*Lock, *fakeRequest) {
 	s.t.Helper()
-	a := ask(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
-	stream := s.next("POST /v1/locks/nightly/hold")
-	stream.held(token, 15000)
+	a := startAcquire(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
+	stream := s.expect("POST /v1/locks/nightly/hold")
+	stream.sendHeld(token, 15000)
 	l, err := a.result(s.t)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	s.taken = append(s.taken, l.Release)
+	s.releases = append(s.releases, l.Release)
 	return l, stream
 }
 
-func TestSession_OneLockLost_AllEnd(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		session := s.client().NewSession(background)
-		first, stream := s.lockIn(session, 7)
-		second, _ := s.lockIn(session, 8)
+func TestSession_OneLockLost_CancelsAll(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		session := s.newClient().NewSession(background)
+		first, stream := s.acquireInSession(session, 7)
+		second, _ := s.acquireInSession(session, 8)
 		wantAlive(t, session.Context())
-		stream.say(`{"event":"lost","reason":"forced","why":"stuck"}`)
+		stream.sendLines(`{"event":"lost","reason":"forced","why":"stuck"}`)
 		for _, ctx := range []context.Context{session.Context(), first.Context(), second.Context()} {
 			wantLost(t, ctx, LostError{Token: 7, Reason: reasonForced, Why: "stuck"})
 		}
 		if _, err := session.TryLock(background, "other", LockOptions{}); !errors.Is(err, ErrLost) {
 			t.Errorf("TryLock after the loss: %v", err)
 		}
-		s.quiet() // the second lock is kept, because the work may still be stopping
+		s.expectNoRequest() // the second lock is kept, because the work may still be stopping
 		done := make(chan error, 1)
 		go func() { done <- session.Release(background) }()
 		for range 2 {
-			s.next("DELETE /v1/locks/nightly").released()
+			s.expect("DELETE /v1/locks/nightly").respondReleased()
 		}
 		if err := <-done; !errors.Is(err, ErrLost) {
 			t.Errorf("Release: %v", err)
@@ -46,13 +46,13 @@ func TestSession_OneLockLost_AllEnd(t *testing.T) {
 	})
 }
 
-// The goroutine that looks at the clock has not noticed yet.
-func TestSession_MachineSuspended_ErrTellsTheLoss(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		c, clock := s.client(), &offClock{}
+// The monitor goroutine has not noticed the suspend yet.
+func TestSession_MachineSuspended_ErrReportsLoss(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		c, clock := s.newClient(), &skewedClock{}
 		c.now = clock.now
 		session := c.NewSession(background)
-		_, stream := s.lockIn(session, 7)
+		_, stream := s.acquireInSession(session, 7)
 		stream.mute(true)
 		clock.suspend(20 * time.Second)
 		if session.Context().Err() == nil {
@@ -61,20 +61,20 @@ func TestSession_MachineSuspended_ErrTellsTheLoss(t *testing.T) {
 	})
 }
 
-func TestSession_LockReleased_OthersGoOn(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		session := s.client().NewSession(background)
-		first, _ := s.lockIn(session, 7)
-		second, _ := s.lockIn(session, 8)
-		s.letGo(first)
+func TestSession_LockReleased_OthersStayHeld(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		session := s.newClient().NewSession(background)
+		first, _ := s.acquireInSession(session, 7)
+		second, _ := s.acquireInSession(session, 8)
+		s.releaseLock(first)
 		wantAlive(t, session.Context())
 		wantAlive(t, second.Context())
-		if n := len(session.held()); n != 1 {
+		if n := len(session.heldLocks()); n != 1 {
 			t.Errorf("the session has %d locks", n)
 		}
 		done := make(chan error, 1)
 		go func() { done <- session.Release(background) }()
-		s.next("DELETE /v1/locks/nightly").released()
+		s.expect("DELETE /v1/locks/nightly").respondReleased()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
@@ -84,48 +84,48 @@ func TestSession_LockReleased_OthersGoOn(t *testing.T) {
 	})
 }
 
-func TestSession_Ended_EndsWaitingCalls(t *testing.T) {
+func TestSession_Canceled_InterruptsWaitingCalls(t *testing.T) {
 	cause := errors.New("the program stops")
 	for want, end := range map[error]func(*Session, context.CancelCauseFunc){
 		ErrReleased: func(s *Session, _ context.CancelCauseFunc) { _ = s.Release(background) },
 		cause:       func(_ *Session, cancel context.CancelCauseFunc) { cancel(cause) },
 	} {
-		in(t, func(t *testing.T, s *sidecar) {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			ctx, cancel := context.WithCancelCause(background)
-			session := s.client().NewSession(ctx)
-			a := ask(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
-			stream := s.next("POST /v1/locks/nightly/hold")
-			stream.queued(1)
+			session := s.newClient().NewSession(ctx)
+			a := startAcquire(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
+			stream := s.expect("POST /v1/locks/nightly/hold")
+			stream.sendQueued(1)
 			end(session, cancel)
 			if _, err := a.result(t); !errors.Is(err, want) {
 				t.Errorf("%v, want %v", err, want)
 			}
-			if !stream.gone() {
+			if !stream.isClosed() {
 				t.Error("it is still in the queue")
 			}
 		})
 	}
 }
 
-// Release does not know of a lock that is granted just before, and not returned yet.
-func TestSession_ReleasedDuringGrant_LockIsGivenBack(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		session, goOn := s.client().NewSession(background), make(chan struct{})
-		a := ask(func(ctx context.Context) (*Lock, error) {
+// Release cannot see a lock that has just been granted but not yet returned.
+func TestSession_ReleasedDuringGrant_ReleasesLock(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		session, goOn := s.newClient().NewSession(background), make(chan struct{})
+		a := startAcquire(func(ctx context.Context) (*Lock, error) {
 			return session.Lock(ctx, "nightly", LockOptions{OnQueued: func(int) { <-goOn }})
 		})
-		stream := s.next("POST /v1/locks/nightly/hold")
-		stream.queued(1)
-		stream.held(7, 15000)
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		stream.sendQueued(1)
+		stream.sendHeld(7, 15000)
 		if err := session.Release(background); err != nil {
 			t.Errorf("Release: %v", err)
 		}
 		close(goOn)
-		release := s.next("DELETE /v1/locks/nightly")
+		release := s.expect("DELETE /v1/locks/nightly")
 		if !release.query.Has("unused") {
 			t.Errorf("released with %v", release.query)
 		}
-		release.released()
+		release.respondReleased()
 		if _, err := a.result(t); !errors.Is(err, ErrReleased) {
 			t.Errorf("%v", err)
 		}

@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// A plain call for a lock may wait for hours. If the sidecar's machine dies, only TCP can notice.
-func TestTransport_DeadMachine_IsNoticedSoon(t *testing.T) {
+// A unary acquire may block for hours. If the sidecar's machine dies, only TCP keepalives can detect it.
+func TestTransport_DeadPeer_IsDetectedByTCPKeepAlive(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	conn, err := newSidecars("").dial(t.Context(), "tcp", l.Addr().String())
+	conn, err := newBalancer("").dial(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,31 +13,31 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// Load returns what a holder of this name has saved with Save; nil if there is nothing. It stays when the
-// name is released, so the next holder can go on where the last one stopped.
+// Load returns the data that a holder of this lock or election last stored with Save, or nil if there is none. The
+// data persists across releases, so the next holder can resume from the previous holder's checkpoint.
 //
-// The errors are those of Save.
+// Load returns the same errors as Save.
 func (g *grant) Load(ctx context.Context) ([]byte, error) {
 	var v api.Value
-	if err := g.callHeld(ctx, "load", http.MethodGet, nil, &v); err != nil && errorCode(err) != api.NoValue {
+	if err := g.doValueRequest(ctx, "load", http.MethodGet, nil, &v); err != nil && errorCode(err) != api.NoValue {
 		return nil, err
 	}
-	g.version.Store(v.Version) // 0: there is none
+	g.version.Store(v.Version) // zero if there is no value
 	return v.Data(), nil
 }
 
-// Save stores up to 32 KiB for the next holder of this name, in place of what was saved before. If data is
-// nil, it deletes that.
+// Save stores up to 32 KiB of data for the next holder of this lock or election, replacing any previous value. If
+// data is nil, Save deletes the value.
 //
-// The cluster accepts the write only while this grant holds the name. After a loss, Save returns the
-// [*LostError], and after Release [ErrReleased]. During an outage it retries until ctx is done or the name
-// is lost. If a signal cancels the context of the work, Save still works until Release.
+// The cluster accepts the write only while this grant is held. Save returns a [*LostError] after the grant is lost,
+// and [ErrReleased] after Release. During an outage it retries until ctx is done or the grant is lost. Save continues
+// to work until Release even if the work's context was canceled for another reason, such as a signal.
 //
-// After an error the value is unchanged, unless the error also matches [ErrOutcomeUnknown]: an attempt
-// whose response was lost may then have written it, while the grant still held the name.
+// If Save returns an error, the value is unchanged unless the error also matches [ErrOutcomeUnknown]. In that case,
+// an attempt whose response was lost may have written the value while the grant was still held.
 func (g *grant) Save(ctx context.Context, data []byte) error {
 	for unknown := false; ; {
-		// Each write names the version that it replaces. So a late copy of it cannot undo the next one.
+		// Every write is a compare-and-swap on the version, so a delayed duplicate cannot overwrite a later write.
 		version := g.version.Load()
 		p := url.Values{"token": {strconv.FormatUint(g.token, 10)}, "version": {strconv.FormatUint(version, 10)}}
 		method, stored := http.MethodDelete, api.ValueStored{}
@@ -45,10 +45,10 @@ func (g *grant) Save(ctx context.Context, data []byte) error {
 			method = http.MethodPut
 			p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
 		}
-		err := g.callHeld(ctx, "save", method, p, &stored)
+		err := g.doValueRequest(ctx, "save", method, p, &stored)
 		unknown = unknown || errors.Is(err, ErrOutcomeUnknown)
-		if refused, ok := errors.AsType[*Error](err); ok && refused.Code == api.ValueChanged && refused.Version != version {
-			g.version.Store(refused.Version)
+		if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.ValueChanged && apiErr.Version != version {
+			g.version.Store(apiErr.Version)
 			continue
 		}
 		if err == nil {
@@ -60,47 +60,47 @@ func (g *grant) Save(ctx context.Context, data []byte) error {
 	}
 }
 
-// callHeld makes a call for the value of the name. It retries until ctx ends or the name is lost.
-func (g *grant) callHeld(ctx context.Context, verb, method string, parameters url.Values, answer any) error {
-	_ = g.Context().Err() // records a loss that has not been noticed yet
-	if err := g.notHeld(); err != nil {
+// doValueRequest sends a request for the resource's value. It retries until ctx is done or the grant is lost.
+func (g *grant) doValueRequest(ctx context.Context, verb, method string, params url.Values, result any) error {
+	_ = g.Context().Err() // detect a missed deadline
+	if err := g.checkHeld(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(g.work, func() {
-		if err := g.notHeld(); err != nil {
+	defer context.AfterFunc(g.ctx, func() {
+		if err := g.checkHeld(); err != nil {
 			cancel(err)
 		}
 	})()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
 	if strings.Contains(g.name, ",") {
-		r.err = invalid(r.call, api.InvalidName, "several locks have several values: take one lock for the work")
+		r.err = newInvalidError(r.op, api.InvalidName, "several locks have several values: take one lock for the work")
 	}
 	if r.path = "/v1/values/" + g.name; method == http.MethodPut {
-		r.form = parameters
+		r.form = params
 	} else {
-		r.query = parameters
+		r.query = params
 	}
-	err := g.c.do(ctx, &r, answer, g.left(g.c.now()))
+	err := g.c.do(ctx, &r, result, g.remaining(g.c.now()))
 	if err == nil {
 		return nil
 	}
 	unknown := errors.Is(err, ErrOutcomeUnknown)
 	if errors.Is(err, ErrStaleToken) {
 		err = g.lostError(reasonExpired, "")
-		g.stop(err)
+		g.cancel(err)
 	}
-	if err = cmp.Or(g.notHeld(), err); unknown {
+	if err = cmp.Or(g.checkHeld(), err); unknown {
 		return markOutcomeUnknown(err)
 	}
 	return err
 }
 
-// notHeld returns the [*LostError] or [ErrReleased] if the name is not held any more, and nil otherwise.
-func (g *grant) notHeld() error {
-	if why := context.Cause(g.work); errors.Is(why, ErrLost) || errors.Is(why, ErrReleased) {
-		return why
+// checkHeld returns a [*LostError] or [ErrReleased] if the grant is no longer held, and nil otherwise.
+func (g *grant) checkHeld() error {
+	if cause := context.Cause(g.ctx); errors.Is(cause, ErrLost) || errors.Is(cause, ErrReleased) {
+		return cause
 	}
 	return nil
 }

@@ -6,29 +6,29 @@ import (
 	"testing"
 )
 
-// running is a call of With under way. It returns the context of the function, and a channel that
-// ends it.
-func (s *sidecar) running(ctx context.Context) (work context.Context, stream *call, end chan<- error, done <-chan error) {
+// startWith calls With in the background. It returns the function's context and a channel that makes the function
+// return.
+func (s *fakeSidecar) startWith(ctx context.Context) (work context.Context, stream *fakeRequest, end chan<- error, done <-chan error) {
 	s.t.Helper()
-	c, works, ends, returned := s.client(), make(chan context.Context), make(chan error), make(chan error, 1)
+	c, works, ends, returned := s.newClient(), make(chan context.Context), make(chan error), make(chan error, 1)
 	go func() {
 		returned <- c.With(ctx, "nightly", LockOptions{}, func(ctx context.Context, _ *Lock) error {
 			works <- ctx
 			return <-ends
 		})
 	}()
-	stream = s.next("POST /v1/locks/nightly/hold")
-	stream.held(7, 15000)
+	stream = s.expect("POST /v1/locks/nightly/hold")
+	stream.sendHeld(7, 15000)
 	return <-works, stream, ends, returned
 }
 
 func TestWith_FunctionReturns_LockIsReleased(t *testing.T) {
 	for _, want := range []error{nil, errors.New("the disk is full")} {
-		in(t, func(t *testing.T, s *sidecar) {
-			work, _, end, done := s.running(background)
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			work, _, end, done := s.startWith(background)
 			wantAlive(t, work)
 			end <- want
-			s.next("DELETE /v1/locks/nightly").released()
+			s.expect("DELETE /v1/locks/nightly").respondReleased()
 			if err := <-done; err != want {
 				t.Errorf("it returned %v, want %v", err, want)
 			}
@@ -37,9 +37,9 @@ func TestWith_FunctionReturns_LockIsReleased(t *testing.T) {
 }
 
 func TestWith_LockLost_ReturnsBothErrors(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		work, stream, end, done := s.running(background)
-		stream.say(`{"event":"lost","reason":"expired"}`)
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		work, stream, end, done := s.startWith(background)
+		stream.sendLines(`{"event":"lost","reason":"expired"}`)
 		wantLost(t, work, LostError{Token: 7, Reason: reasonExpired})
 		end <- work.Err()
 		if err := <-done; !errors.Is(err, ErrLost) || !errors.Is(err, context.Canceled) {
@@ -48,15 +48,15 @@ func TestWith_LockLost_ReturnsBothErrors(t *testing.T) {
 	})
 }
 
-func TestWith_ContextEnds_FunctionIsToldAndLockReleased(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
+func TestWith_ContextCanceled_CancelsFunctionThenReleases(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		ctx, cancel := context.WithCancel(background)
-		work, _, end, done := s.running(ctx)
+		work, _, end, done := s.startWith(ctx)
 		cancel()
 		<-work.Done()
-		s.quiet() // the function may still work
+		s.expectNoRequest() // the function may still be running
 		end <- work.Err()
-		s.next("DELETE /v1/locks/nightly").released()
+		s.expect("DELETE /v1/locks/nightly").respondReleased()
 		if err := <-done; !errors.Is(err, context.Canceled) || errors.Is(err, ErrLost) {
 			t.Errorf("it returned %v", err)
 		}
@@ -64,14 +64,14 @@ func TestWith_ContextEnds_FunctionIsToldAndLockReleased(t *testing.T) {
 }
 
 func TestWith_Panic_LockIsReleased(t *testing.T) {
-	in(t, func(t *testing.T, s *sidecar) {
-		c, done := s.client(), make(chan any, 1)
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		c, done := s.newClient(), make(chan any, 1)
 		go func() {
 			defer func() { done <- recover() }()
 			_ = c.With(background, "nightly", LockOptions{}, func(context.Context, *Lock) error { panic("a fault") })
 		}()
-		s.next("POST /v1/locks/nightly/hold").held(7, 15000)
-		s.next("DELETE /v1/locks/nightly").released()
+		s.expect("POST /v1/locks/nightly/hold").sendHeld(7, 15000)
+		s.expect("DELETE /v1/locks/nightly").respondReleased()
 		if got := <-done; got != "a fault" {
 			t.Errorf("recovered %v", got)
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// TestAudited_EachOperation_IsDecided finds an operation that is new: is it recorded, or does it change
-// nothing for others?
-func TestAudited_EachOperation_IsDecided(t *testing.T) {
+// This test fails when an operation is added, to force a decision: either it is audited, or it has no effect on other
+// clients.
+func TestAudit_EveryOperation_IsClassified(t *testing.T) {
 	silent := []string{"OpOpenSession", "OpCreateLease", "OpRenewLease", "OpKeepAlive", "OpResume", "OpEndWait", "OpDisconnect", "OpDetach"}
 	source, err := os.ReadFile("../lease/command.go")
 	if err != nil {
@@ -27,8 +27,8 @@ func TestAudited_EachOperation_IsDecided(t *testing.T) {
 			recorded++
 		}
 	}
-	if recorded != len(audited) {
-		t.Errorf("%d operations are recorded, not %d: add the new one to audited, or to those that are silent", len(audited),
+	if recorded != len(auditEventByOp) {
+		t.Errorf("%d operations are recorded, not %d: add the new one to audited, or to those that are silent", len(auditEventByOp),
 			recorded)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
-// auditEvents returns the events of an audit log, and fails the test if a line lacks the key.
+// auditEvents returns the events in an audit log. It fails the test if a record does not name the key.
 func auditEvents(t *testing.T, log *safeBuffer, key string) (all string) {
 	t.Helper()
 	for _, line := range regexp.MustCompile(`msg=(\w+) (.*)\n`).FindAllStringSubmatch(log.String(), -1) {
@@ -27,16 +27,16 @@ func auditEvents(t *testing.T, log *safeBuffer, key string) (all string) {
 	return all
 }
 
-func TestAudit_HoldThatWaits_RecordsGrantAndDisconnect(t *testing.T) {
+func TestAudit_QueuedHold_RecordsGrantAndDisconnect(t *testing.T) {
 	h, log := newFakeHold(waiting), &safeBuffer{}
-	addr := serve(t, httpapi.Config{Node: holdNode(h), Keys: ringOf(t, apitest.KeysFile),
+	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: newKeyring(t, apitest.KeysFile),
 		Audit: slog.New(slog.NewTextHandler(log, nil))})
-	s := open(t, addr, post("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
+	s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
 	s.line()
 	if got := auditEvents(t, log, "team"); got != "" {
 		t.Errorf("while it waits: %s", got)
 	}
-	h.become(func(now *locks.HoldState) { *now = holding })
+	h.update(func(now *locks.HoldState) { *now = holding })
 	s.line()
 	if got := auditEvents(t, log, "team"); got != "granted " {
 		t.Errorf("when it holds: %s", got)
@@ -48,14 +48,14 @@ func TestAudit_HoldThatWaits_RecordsGrantAndDisconnect(t *testing.T) {
 	}
 }
 
-func TestAudit_CandidateThatAsks_RecordsItsLeadOnce(t *testing.T) {
+func TestAudit_PollingCandidate_RecordsLeadershipOnce(t *testing.T) {
 	node, log := newFakeNode(), &safeBuffer{}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile),
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile),
 		Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
 	for _, leads := range []string{"", "team-a"} { // this sidecar learns it from the first renewal
 		node.leads = leads
-		r := withKey(formRequest("PUT", "/v1/elections/team-a?lease="+chosen, ""), apitest.TeamKey)
-		if resp := ask(t, h, r); resp.StatusCode != 200 || node.last(t).Op != lease.OpRenew {
+		r := withKey(formRequest("PUT", "/v1/elections/team-a?lease="+clientLeaseID, ""), apitest.TeamKey)
+		if resp := doRequest(t, h, r); resp.StatusCode != 200 || node.lastCommand(t).Op != lease.OpRenew {
 			t.Errorf("status %d", resp.StatusCode)
 		}
 	}
@@ -66,19 +66,19 @@ func TestAudit_CandidateThatAsks_RecordsItsLeadOnce(t *testing.T) {
 
 func TestAudit_Write_RecordsWriterTokenAndVersion(t *testing.T) {
 	node, log := newFakeNode(), &safeBuffer{}
-	node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
-		out := granted(c)
+	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+		out := grantedResult(c)
 		out.Version = 43
 		return out, nil
 	}
-	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		session := consul.Session{ID: consulSession, TTL: "15s"}
-		return lease.Answer{Lease: &lease.Result{Remaining: time.Minute, Metadata: session.Metadata(keys.Unrestricted)}},
+		return lease.QueryResult{Lease: &lease.Result{Remaining: time.Minute, Metadata: session.Metadata(keys.Unrestricted)}},
 			locks.ReadInfo{}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Clock: new(handClock), Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
-	ask(t, h, formRequest("PUT", "/v1/values/job", "value=1&token=17"))
-	ask(t, h, formRequest("PUT", "/v1/kv/config?acquire="+consulSession, "new"))
+	h := httpapi.New(httpapi.Config{Node: node, Clock: new(manualClock), Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
+	doRequest(t, h, formRequest("PUT", "/v1/values/job", "value=1&token=17"))
+	doRequest(t, h, formRequest("PUT", "/v1/kv/config?acquire="+consulSession, "new"))
 	for _, want := range []string{
 		`msg=value_stored .*lock=job .*token=17 version=43\n`,
 		`msg=granted .*lock=config .*token=1763846400000042 `,
@@ -93,12 +93,12 @@ func TestAudit_Write_RecordsWriterTokenAndVersion(t *testing.T) {
 func TestAudit_DeleteOfMissingValue_IsNotRecorded(t *testing.T) {
 	for deleted, want := range map[bool]string{false: "", true: "value_deleted "} {
 		node, log := newFakeNode(), &safeBuffer{}
-		node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
-			return locks.Outcome{Result: lease.Result{Deleted: deleted}}, nil
+		node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
+			return locks.TimedResult{Result: lease.Result{Deleted: deleted}}, nil
 		}
-		h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile),
+		h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile),
 			Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
-		ask(t, h, withKey(formRequest("DELETE", "/v1/values/team-a", ""), apitest.TeamKey))
+		doRequest(t, h, withKey(formRequest("DELETE", "/v1/values/team-a", ""), apitest.TeamKey))
 		if got := auditEvents(t, log, "team"); got != want {
 			t.Errorf("deleted %v: recorded %q", deleted, got)
 		}

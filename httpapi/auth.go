@@ -12,81 +12,81 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
-// access has the permissions of the caller of a request.
-type access struct {
-	keyed bool      // this listener requires an API key, except for open routes
-	key   *keys.Key // the caller's key; keys.Unrestricted: none required
-	admin bool      // the caller is an administrator
+// permissions describes what the caller of a request is allowed to do.
+type permissions struct {
+	keyRequired bool      // the listener requires an API key, except on public routes
+	key         *keys.Key // the caller's key, or keys.Unrestricted if none is required
+	admin       bool      // the caller is an administrator
 }
 
-func (a *access) lacks(oneOf keys.Verb) *problem {
-	if a.key.May(oneOf) {
+func (a *permissions) requireVerb(oneOf keys.Verb) *problem {
+	if a.key.HasAnyVerb(oneOf) {
 		return nil
 	}
-	return forbidden(fmt.Sprintf("the API key %s lacks the verb that this call takes, %s: it has %s",
+	return forbiddenProblem(fmt.Sprintf("the API key %s lacks the verb that this call takes, %s: it has %s",
 		a.key.Name, strings.ReplaceAll(oneOf.String(), ", ", " or "), a.key.Verbs))
 }
 
-func (a *access) outOfReach(what string) *problem {
-	return forbidden(fmt.Sprintf("the API key %s does not reach the %s: its prefixes are %s", a.key.Name, what,
-		a.key.Prefixes()))
+func (a *permissions) outOfScopeProblem(what string) *problem {
+	return forbiddenProblem(fmt.Sprintf("the API key %s does not reach the %s: its prefixes are %s", a.key.Name, what,
+		a.key.DescribePrefixes()))
 }
 
-func forbidden(detail string) *problem { return &problem{code: api.Forbidden, detail: detail} }
+func forbiddenProblem(detail string) *problem { return &problem{code: api.Forbidden, detail: detail} }
 
-// spans returns the names with a prefix that the caller may see.
-func (a *access) spans(prefix string) ([]keys.Span, *problem) {
-	spans := a.key.Spans(prefix)
+// visibleRanges returns the ranges of names with the given prefix that the caller may see.
+func (a *permissions) visibleRanges(prefix string) ([]keys.NameRange, *problem) {
+	spans := a.key.NameRanges(prefix)
 	if len(spans) == 0 {
-		return nil, a.outOfReach("names that begin with " + printable(prefix))
+		return nil, a.outOfScopeProblem("names that begin with " + quoteInput(prefix))
 	}
 	return spans, nil
 }
 
-func (a *access) keyRevoked() bool { return a.key.Life.Err() != nil }
+func (a *permissions) keyRevoked() bool { return a.key.Context.Err() != nil }
 
-// identify returns the caller of the request, for the limits per caller.
-func (a *access) identify(r *http.Request) admission.Caller {
+// identifyCaller returns the identity under which the request counts against per-caller limits.
+func (a *permissions) identifyCaller(r *http.Request) admission.Caller {
 	if a.key != keys.Unrestricted {
 		return admission.Caller{Key: a.key}
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // fails for a Unix socket
-	if addr := from.Addr().Unmap(); a.keyed || !addr.IsLoopback() {
+	if addr := from.Addr().Unmap(); a.keyRequired || !addr.IsLoopback() {
 		return admission.Caller{Addr: addr}
 	}
 	return admission.Caller{}
 }
 
-// authorise checks the API key of the request, and whether the key may make this call. It runs
-// before the body is read. Handlers check permissions that depend on the parameters.
-func (q *call) authorise(ring *keys.Ring) *problem {
-	dialect := q.route.dialect()
-	sent, p := dialect.apiKey(q.r)
+// authorize authenticates the request's API key and checks that the key may use this route. It runs before the body
+// is read. Permissions that depend on parameters are checked by the handlers.
+func (req *request) authorize(ring *keys.Keyring) *problem {
+	dialect := req.route.dialect()
+	sent, p := dialect.apiKey(req.httpReq)
 	if p != nil {
 		return p
 	}
 	key := ring.Find(sent)
 	if key == nil {
-		q.api.log.Debug("refused: the API key is not known", "op", q.route.op, "from", q.r.RemoteAddr)
+		req.api.log.Debug("refused: the API key is not known", "op", req.route.op, "from", req.httpReq.RemoteAddr)
 		return &problem{code: api.Unauthenticated,
 			detail: "this sidecar does not know the API key that was sent: it is mistyped, or no longer in the sidecar's access file"}
 	}
-	q.key = key // the audit log names it, also if it has expired
-	if end := key.Expires; !end.IsZero() && !time.Now().Before(end) {
+	req.key = key // set first, so that the audit log also names an expired key
+	if expires := key.Expires; !expires.IsZero() && !time.Now().Before(expires) {
 		return &problem{code: api.Unauthenticated, detail: fmt.Sprintf("the API key %s expired at %s: use another one, "+
-			"or change `expires` in the sidecar's access file", key.Name, end.UTC().Format(time.RFC3339))}
+			"or change `expires` in the sidecar's access file", key.Name, expires.UTC().Format(time.RFC3339))}
 	}
-	q.admin = key.May(keys.Admin)
-	if p := q.lacks(q.route.needs); p != nil {
+	req.admin = key.HasAnyVerb(keys.Admin)
+	if p := req.requireVerb(req.route.requiredVerbs); p != nil {
 		return p
 	}
-	if name, given := dialect.name(q.gin.Params); given && !q.key.Reaches(name) {
-		return q.outOfReach("name " + printable(name))
+	if name, given := dialect.resourceName(req.gin.Params); given && !req.key.AllowsName(name) {
+		return req.outOfScopeProblem("name " + quoteInput(name))
 	}
 	return nil
 }
 
-func bearer(r *http.Request) (string, *problem) {
+func bearerToken(r *http.Request) (string, *problem) {
 	values := r.Header["Authorization"]
 	if len(values) == 0 {
 		return "", &problem{code: api.Unauthenticated}

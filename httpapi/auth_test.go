@@ -21,7 +21,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testca"
 )
 
-// safeBuffer takes a log from many goroutines.
+// safeBuffer is a log buffer that is safe for concurrent use.
 type safeBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -39,9 +39,9 @@ func (s *safeBuffer) String() string {
 	return s.b.String()
 }
 
-func ringOf(t *testing.T, file string) *keys.Ring {
+func newKeyring(t *testing.T, file string) *keys.Keyring {
 	t.Helper()
-	ring := new(keys.Ring)
+	ring := new(keys.Keyring)
 	if err := ring.Load([]byte(file)); err != nil {
 		t.Fatal(err)
 	}
@@ -53,9 +53,9 @@ var scrape = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 	_, _ = io.WriteString(w, "up 1\n")
 })
 
-// TestWhoMayCallWhatIsAnsweredExactly sends the table to a server with keys, over TCP and over TLS,
-// and looks for the keys in all that was logged.
-func TestWhoMayCallWhatIsAnsweredExactly(t *testing.T) {
+// This test sends a table of requests to a server with API keys, over TCP and TLS, and checks that no key appears in
+// the logs.
+func TestAuth_AccessMatrix_ReturnsExpectedResponses(t *testing.T) {
 	if n := len(apitest.KeyCases()); n < 100 {
 		t.Errorf("the table has only %d cases", n)
 	}
@@ -70,14 +70,14 @@ func TestWhoMayCallWhatIsAnsweredExactly(t *testing.T) {
 		dial   func(addr string) apitest.Dial
 	}{
 		"tcp": {func(l net.Listener, _ *slog.Logger) net.Listener { return l }, apitest.To},
-		"tls": {cert.Secure, func(addr string) apitest.Dial {
+		"tls": {cert.WrapListener, func(addr string) apitest.Dial {
 			return func() (net.Conn, error) { return tls.Dial("tcp", addr, secret) }
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			node, log := newFakeNode(), &safeBuffer{}
 			logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-			api := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile), Logger: logger,
+			api := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile), Logger: logger,
 				MetricsHandler: scrape})
 			l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
 			if err != nil {
@@ -86,7 +86,7 @@ func TestWhoMayCallWhatIsAnsweredExactly(t *testing.T) {
 			server := httpapi.NewServer(api.Handler(), logger, nil)
 			go func() { _ = server.Serve(door.listen(l, logger)) }()
 			defer server.Close()
-			apitest.KeyInput(t, door.dial(l.Addr().String()), check(t))
+			apitest.KeyInput(t, door.dial(l.Addr().String()), openAPIChecker(t))
 			accepted := 0
 			for _, c := range apitest.KeyCases() {
 				if c.Status == 201 {
@@ -108,25 +108,25 @@ func TestWhoMayCallWhatIsAnsweredExactly(t *testing.T) {
 	}
 }
 
-// withKey is a request of who has a key.
+// withKey adds an API key to a request.
 func withKey(r *http.Request, key string) *http.Request {
 	r.Header.Set("Authorization", "Bearer "+key)
 	return r
 }
 
-func TestRefusalSaysWhatTheKeyLacks(t *testing.T) {
-	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ringOf(t, apitest.KeysFile)}).Handler()
+func TestAuth_Forbidden_NamesMissingPermission(t *testing.T) {
+	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)}).Handler()
 	for _, c := range []struct{ key, method, target, body, want string }{
 		{apitest.ReadKey, "POST", "/v1/locks/team-a", "", "the API key reader lacks the verb that this call takes, write: it has read"},
-		{apitest.ReadKey, "DELETE", "/v1/locks/team-a", "lease=" + chosen, "the API key reader lacks the verb that this call takes, write: it has read"},
+		{apitest.ReadKey, "DELETE", "/v1/locks/team-a", "lease=" + clientLeaseID, "the API key reader lacks the verb that this call takes, write: it has read"},
 		{apitest.TeamKey, "DELETE", "/v1/locks/team-a/holders/5", "reason=stuck", "the API key team lacks the verb that this call takes, admin: it has read, write"},
 		{apitest.ReadKey, "PUT", "/v1/values/team-a", "value=x", "the API key reader lacks the verb that this call takes, write: it has read"},
 		{apitest.TeamKey, "PUT", "/v1/values/team-b", "value=x", `the API key team does not reach the name "team-b": its prefixes are shared.config, team-a`},
 		{apitest.TeamKey, "GET", "/v1/locks/team-b", "", `the API key team does not reach the name "team-b": its prefixes are shared.config, team-a`},
 		{apitest.TeamKey, "GET", "/v1/locks?prefix=team-b", "", `the API key team does not reach the names that begin with "team-b": its prefixes are shared.config, team-a`},
 	} {
-		resp := ask(t, h, withKey(formRequest(c.method, c.target, c.body), c.key))
-		if d := problemOf(t, resp); resp.StatusCode != 403 || d.Code != "forbidden" || d.Detail != c.want {
+		resp := doRequest(t, h, withKey(formRequest(c.method, c.target, c.body), c.key))
+		if d := decodeProblem(t, resp); resp.StatusCode != 403 || d.Code != "forbidden" || d.Detail != c.want {
 			t.Errorf("%s %s: %d\n got %s\nwant %s", c.method, c.target, resp.StatusCode, d.Detail, c.want)
 		}
 	}
@@ -137,23 +137,23 @@ func TestRefusalSaysWhatTheKeyLacks(t *testing.T) {
 		if header != "" {
 			r.Header.Set("Authorization", header)
 		}
-		if d := problemOf(t, ask(t, h, r)); d.Code != "unauthenticated" || !strings.Contains(d.Detail, want) || d.Retryable {
+		if d := decodeProblem(t, doRequest(t, h, r)); d.Code != "unauthenticated" || !strings.Contains(d.Detail, want) || d.Retryable {
 			t.Errorf("%q: %+v", header, d)
 		}
 	}
 }
 
-// TestAdministratorsKeyForcesARelease: with keys an administrator need not come through the socket.
-func TestAdministratorsKeyForcesARelease(t *testing.T) {
+// With API keys, an administrator does not need to use the admin socket.
+func TestAuth_AdminKey_CanForceRelease(t *testing.T) {
 	log := &safeBuffer{}
 	node := newFakeNode()
-	node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
-		return locks.Outcome{Result: lease.Result{Owner: "web-0", Token: c.Token}}, nil
+	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+		return locks.TimedResult{Result: lease.Result{Owner: "web-0", Token: c.Token}}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile),
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile),
 		Logger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
-	resp := ask(t, h, withKey(formRequest("DELETE", "/v1/locks/any-name/holders/5", "reason=stuck"), apitest.AdminKey))
-	if resp.StatusCode != 200 || node.last(t).Op != lease.OpForceRelease {
+	resp := doRequest(t, h, withKey(formRequest("DELETE", "/v1/locks/any-name/holders/5", "reason=stuck"), apitest.AdminKey))
+	if resp.StatusCode != 200 || node.lastCommand(t).Op != lease.OpForceRelease {
 		t.Errorf("status %d", resp.StatusCode)
 	}
 	if text := log.String(); !strings.Contains(text, "forced release") || !strings.Contains(text, "key=operator") ||
@@ -162,15 +162,14 @@ func TestAdministratorsKeyForcesARelease(t *testing.T) {
 	}
 }
 
-// TestKeysAreAskedForAtTheAPIAlone: the administrators' socket and the ops address ask for none,
-// and without keys nobody does.
-func TestKeysAreAskedForAtTheAPIAlone(t *testing.T) {
+// The admin socket and the ops address never require a key, and no listener does if keys are not configured.
+func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 	call := func(h http.Handler, method, target string) int {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, formRequest(method, target, ""))
 		return w.Code
 	}
-	ring := ringOf(t, apitest.KeysFile)
+	ring := newKeyring(t, apitest.KeysFile)
 	keyed, free := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring, MetricsHandler: scrape}),
 		httpapi.New(httpapi.Config{Node: newFakeNode()})
 	for name, c := range map[string]struct {
@@ -194,67 +193,66 @@ func TestKeysAreAskedForAtTheAPIAlone(t *testing.T) {
 	}
 	r := withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey)
 	r.Host = "whatever.example"
-	if resp := ask(t, keyed.SocketHandler(), r); resp.StatusCode != 200 {
+	if resp := doRequest(t, keyed.SocketHandler(), r); resp.StatusCode != 200 {
 		t.Errorf("the socket looks at Host: %d", resp.StatusCode)
 	}
 	r.Header.Set("Origin", "http://evil.example")
-	if resp := ask(t, keyed.SocketHandler(), r); resp.StatusCode != 403 {
+	if resp := doRequest(t, keyed.SocketHandler(), r); resp.StatusCode != 403 {
 		t.Errorf("the socket answers web pages of other origins: %d", resp.StatusCode)
 	}
 }
 
-// TestLeaseIsACapabilityAndItsNamesAreChecked: who has its ID renews it whatever it holds, but
-// attaches it only to names that its key reaches.
-func TestLeaseIsACapabilityAndItsNamesAreChecked(t *testing.T) {
+// A caller that knows a lease's ID can renew it regardless of what it holds, but can attach it only to names that the
+// caller's key covers.
+func TestAuth_LeaseIDIsCapability_NamesStillChecked(t *testing.T) {
 	node := newFakeNode()
-	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-		return lease.Answer{Lease: &lease.Result{Explicit: true, Owner: "o",
-				Places: []lease.Place{{Space: lease.Locks, Name: "team-b", Standing: lease.Holding, Token: 5}}}},
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		return lease.QueryResult{Lease: &lease.Result{Explicit: true, Owner: "o",
+				Claims: []lease.Claim{{Space: lease.Locks, Name: "team-b", State: lease.Holding, Token: 5}}}},
 			locks.ReadInfo{Index: 1}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, apitest.KeysFile)}).Handler()
-	for call, want := range map[string]int{"PUT /v1/leases/" + chosen: 200, "GET /v1/leases/" + chosen: 200,
-		"DELETE /v1/leases/" + chosen: 200} {
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile)}).Handler()
+	for call, want := range map[string]int{"PUT /v1/leases/" + clientLeaseID: 200, "GET /v1/leases/" + clientLeaseID: 200,
+		"DELETE /v1/leases/" + clientLeaseID: 200} {
 		method, target, _ := strings.Cut(call, " ")
-		if resp := ask(t, h, withKey(formRequest(method, target, ""), apitest.TeamKey)); resp.StatusCode != want {
+		if resp := doRequest(t, h, withKey(formRequest(method, target, ""), apitest.TeamKey)); resp.StatusCode != want {
 			t.Errorf("%s: %d", call, resp.StatusCode)
 		}
 	}
 	for name, want := range map[string]int{"team-a.x": 201, "team-b": 403} {
-		if resp := ask(t, h, withKey(formRequest("POST", "/v1/locks/"+name, "lease="+chosen),
+		if resp := doRequest(t, h, withKey(formRequest("POST", "/v1/locks/"+name, "lease="+clientLeaseID),
 			apitest.TeamKey)); resp.StatusCode != want {
 			t.Errorf("attached to %s: %d", name, resp.StatusCode)
 		}
 	}
 }
 
-// TestQuota_KeyWithMaxLeases_GoesWithTheCommand: the group decides, so that it is exact over all
-// sidecars.
-func TestQuota_KeyWithMaxLeases_GoesWithTheCommand(t *testing.T) {
+// The cluster enforces the quota, so that it is exact across all sidecars.
+func TestQuota_KeyWithMaxLeases_IsSentWithCommand(t *testing.T) {
 	node := newFakeNode()
 	file := "keys:\n  - {name: web, key: " + apitest.TeamKey + ", verbs: [write], prefixes: [web], max_leases: 5}\n" +
 		"  - {name: free, key: " + apitest.AdminKey + ", verbs: [write], prefixes: [web]}\n"
-	h := httpapi.New(httpapi.Config{Node: node, Keys: ringOf(t, file)}).Handler()
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, file)}).Handler()
 	for _, path := range []string{"/v1/locks/web", "/v1/locks/web/hold", "/v1/elections/web", "/v1/elections/web/hold",
 		"/v1/leases", "/v1/values/web?value=x"} {
 		method := "POST"
 		if strings.HasPrefix(path, "/v1/values") {
 			method = "PUT"
 		}
-		ask(t, h, withKey(formRequest(method, path, ""), apitest.TeamKey))
-		if c := node.last(t); c.Account != "web" || c.Quota != 5 {
-			t.Errorf("%s: a quota of %d for %q", path, c.Quota, c.Account)
+		doRequest(t, h, withKey(formRequest(method, path, ""), apitest.TeamKey))
+		if c := node.lastCommand(t); c.KeyName != "web" || c.Quota != 5 {
+			t.Errorf("%s: a quota of %d for %q", path, c.Quota, c.KeyName)
 		}
-		ask(t, h, withKey(formRequest(method, path, ""), apitest.AdminKey))
-		if c := node.last(t); c.Account != "" || c.Quota != 0 {
-			t.Errorf("%s without a quota: %d for %q", path, c.Quota, c.Account)
+		doRequest(t, h, withKey(formRequest(method, path, ""), apitest.AdminKey))
+		if c := node.lastCommand(t); c.KeyName != "" || c.Quota != 0 {
+			t.Errorf("%s without a quota: %d for %q", path, c.Quota, c.KeyName)
 		}
 	}
-	node.do = func(context.Context, lease.Command) (locks.Outcome, error) {
-		return locks.Outcome{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailRecentOfKey}}, nil
+	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
+		return locks.TimedResult{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailKeyTombstones}}, nil
 	}
-	resp := ask(t, h, withKey(formRequest("POST", "/v1/leases", ""), apitest.TeamKey))
-	if d := problemOf(t, resp); resp.StatusCode != 429 || d.Code != "quota_exceeded" || !strings.Contains(d.Detail, "ended too many leases") {
+	resp := doRequest(t, h, withKey(formRequest("POST", "/v1/leases", ""), apitest.TeamKey))
+	if d := decodeProblem(t, resp); resp.StatusCode != 429 || d.Code != "quota_exceeded" || !strings.Contains(d.Detail, "ended too many leases") {
 		t.Errorf("%d %+v", resp.StatusCode, d)
 	}
 }

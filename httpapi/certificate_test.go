@@ -13,8 +13,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/testca"
 )
 
-func TestCertificateIsReplacedWhileConnectionsGoOn(t *testing.T) {
-	server := serveSecure(t, httpapi.Config{Node: newFakeNode()})
+func TestCertificate_Reload_KeepsOpenConnections(t *testing.T) {
+	server := serveTLS(t, httpapi.Config{Node: newFakeNode()})
 	conn, err := tls.Dial("tcp", server.addr, server.config(0))
 	if err != nil {
 		t.Fatal(err)
@@ -31,18 +31,18 @@ func TestCertificateIsReplacedWhileConnectionsGoOn(t *testing.T) {
 		}
 	}
 	asks()
-	before, until := shownSerial(t, server), time.Now().Add(30*time.Minute).Truncate(time.Second).UTC()
+	before, until := servedSerial(t, server), time.Now().Add(30*time.Minute).Truncate(time.Second).UTC()
 	chain, key := server.ca.Server(t, testca.Until(until))
 	if err := server.cert.Load(chain, key); err != nil {
 		t.Fatal(err)
 	}
-	if after := shownSerial(t, server); after == before || !server.cert.NotAfter().Equal(until) {
+	if after := servedSerial(t, server); after == before || !server.cert.NotAfter().Equal(until) {
 		t.Errorf("new connections are shown the certificate before; it expires at %s", server.cert.NotAfter())
 	}
 	asks()
 }
 
-func shownSerial(t *testing.T, server *secureServer) string {
+func servedSerial(t *testing.T, server *tlsServer) string {
 	t.Helper()
 	conn, err := tls.Dial("tcp", server.addr, server.config(0))
 	if err != nil {
@@ -52,9 +52,9 @@ func shownSerial(t *testing.T, server *secureServer) string {
 	return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
 }
 
-func TestBrokenCertificateLeavesTheOneBeforeInUse(t *testing.T) {
-	server := serveSecure(t, httpapi.Config{Node: newFakeNode()})
-	before := shownSerial(t, server)
+func TestCertificate_InvalidReload_KeepsPrevious(t *testing.T) {
+	server := serveTLS(t, httpapi.Config{Node: newFakeNode()})
+	before := servedSerial(t, server)
 	chain, key := server.ca.Server(t)
 	_, otherKey := server.ca.Server(t)
 	expired, expiredKey := server.ca.Server(t, testca.Until(time.Now().Add(-time.Hour)))
@@ -74,7 +74,7 @@ func TestBrokenCertificateLeavesTheOneBeforeInUse(t *testing.T) {
 			}
 		}
 	}
-	if got := shownSerial(t, server); got != before {
+	if got := servedSerial(t, server); got != before {
 		t.Error("a broken certificate is shown")
 	}
 	old := new(httpapi.Certificate)

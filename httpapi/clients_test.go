@@ -14,19 +14,19 @@ import (
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
-func TestHoldsAreListedWithWhatIsInJeopardyFirst(t *testing.T) {
+func TestListClients_SortsJeopardyFirst(t *testing.T) {
 	node := newFakeNode()
-	node.keeps = []locks.Keeping{
-		{Space: lease.Locks, Name: "job.a", Owner: "web-0", HoldState: locks.HoldState{Standing: lease.Holding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
-		{Space: lease.Locks, Name: "job.b", Owner: "web-1", Request: true, HoldState: locks.HoldState{Standing: lease.Waiting, Position: 2, TTL: 10 * time.Second}},
-		{Space: lease.Elections, Name: "job.c", Owner: "web-2", HoldState: locks.HoldState{Standing: lease.Holding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
-		{Space: lease.Locks, Name: "other", Owner: "web-3", HoldState: locks.HoldState{Standing: lease.Holding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, Doubt: raftnode.NoLeader}},
+	node.clients = []locks.ActiveClient{
+		{Kind: lease.Locks, Name: "job.a", Owner: "web-0", HoldState: locks.HoldState{ClaimState: lease.Holding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
+		{Kind: lease.Locks, Name: "job.b", Owner: "web-1", IsRequest: true, HoldState: locks.HoldState{ClaimState: lease.Waiting, Position: 2, TTL: 10 * time.Second}},
+		{Kind: lease.Elections, Name: "job.c", Owner: "web-2", HoldState: locks.HoldState{ClaimState: lease.Holding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
+		{Kind: lease.Locks, Name: "other", Owner: "web-3", HoldState: locks.HoldState{ClaimState: lease.Holding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, RenewErr: raftnode.NoLeader}},
 	}
 	node.losses = []locks.Loss{
-		{Space: lease.Locks, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", Doubt: raftnode.NoQuorum, Ago: 1500 * time.Millisecond},
-		{Space: lease.Elections, Name: "other.2", Owner: "web-5", Token: 5, Reason: "forced", Why: "it hung", Ago: time.Minute},
+		{Kind: lease.Locks, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", RenewErr: raftnode.NoQuorum, Ago: 1500 * time.Millisecond},
+		{Kind: lease.Elections, Name: "other.2", Owner: "web-5", Token: 5, Reason: "forced", Message: "it hung", Ago: time.Minute},
 	}
-	ring := ringOf(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
+	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
 	for _, tc := range []struct {
 		target, order string
 		keyed         bool
@@ -45,7 +45,7 @@ func TestHoldsAreListedWithWhatIsInJeopardyFirst(t *testing.T) {
 			c.Keys = ring
 			r.Header.Set("Authorization", "Bearer "+apitest.TeamKey)
 		}
-		resp := ask(t, httpapi.New(c).Handler(), r)
+		resp := doRequest(t, httpapi.New(c).Handler(), r)
 		body, err := io.ReadAll(resp.Body)
 		if err != nil || resp.StatusCode != tc.status {
 			t.Errorf("%s: %d %s %v", tc.target, resp.StatusCode, body, err)
@@ -60,7 +60,7 @@ func TestHoldsAreListedWithWhatIsInJeopardyFirst(t *testing.T) {
 			t.Errorf("%s: %s, want %s", tc.target, got, tc.order)
 		}
 	}
-	resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest(http.MethodGet, "/v1/clients", ""))
+	resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest(http.MethodGet, "/v1/clients", ""))
 	body, _ := io.ReadAll(resp.Body)
 	for _, part := range []string{
 		`{"kind":"election","name":"job.c","owner":"web-2","state":"leading","stream":true,"position":0,"token":8,"ttl_ms":10000,"valid_for_ms":4000,"jeopardy":true,"reason":"no_quorum"}`,

@@ -22,7 +22,7 @@ func allCodes() []lease.Code {
 	return slices.Concat(ofLease, CodesIn(ReplicaCodes), own)
 }
 
-func TestEveryCodeHasAStatusOfThePage(t *testing.T) {
+func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 	page := map[int][]lease.Code{
 		401: {api.Unauthenticated},
 		403: {api.Forbidden, api.HostNotAllowed, api.CrossOrigin},
@@ -41,7 +41,7 @@ func TestEveryCodeHasAStatusOfThePage(t *testing.T) {
 		504: {raftnode.OutcomeUnknown},
 	}
 	for _, code := range allCodes() {
-		c, ok := classes[code]
+		c, ok := codeInfos[code]
 		if !ok {
 			t.Errorf("%s has no status", code)
 			continue
@@ -58,11 +58,11 @@ func TestEveryCodeHasAStatusOfThePage(t *testing.T) {
 		if retryable := c.status == 423 || c.status == 429 || c.status > 500; c.retryable() != retryable {
 			t.Errorf("%s: retryable is %v", code, c.retryable())
 		}
-		if c.status != 400 && c.advice == "" {
+		if c.status != 400 && c.hint == "" {
 			t.Errorf("%s does not say what to do", code)
 		}
 	}
-	if len(classes) != len(allCodes()) {
-		t.Errorf("the table has %d codes, there are %d", len(classes), len(allCodes()))
+	if len(codeInfos) != len(allCodes()) {
+		t.Errorf("the table has %d codes, there are %d", len(codeInfos), len(allCodes()))
 	}
 }

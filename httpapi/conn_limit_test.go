@@ -25,23 +25,22 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// TestIdleConnectionsMakeRoom: an application that forgets its connections must not take the
-// sidecar's file descriptors, nor keep others out.
-func TestIdleConnectionsMakeRoom(t *testing.T) {
+// An application that leaks connections must not exhaust the sidecar's file descriptors or lock other clients out.
+func TestConnectionLimit_IdleConnections_AreEvicted(t *testing.T) {
 	const most = 3
 	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	node, waiting := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
+	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
 		waiting <- struct{}{}
 		<-ctx.Done()
-		return locks.Outcome{}, ctx.Err()
+		return locks.TimedResult{}, ctx.Err()
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	s, done := httpapi.NewServer(h, nil, admission.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
-	follow, rests := s.ConnState, make(chan struct{}, most) // the server knows of that a moment after its client
+	follow, rests := s.ConnState, make(chan struct{}, most) // the server sees a connection go idle slightly after its client does
 	s.ConnState = func(c net.Conn, now http.ConnState) {
 		if follow(c, now); now == http.StateIdle {
 			rests <- struct{}{}
@@ -52,10 +51,10 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 
 	var busy, idle []net.Conn
 	for range most {
-		idle = append(idle, visit(t, l.Addr()))
+		idle = append(idle, dialAndRequest(t, l.Addr()))
 		<-rests
 	}
-	for i := range most { // each takes the place of the one that was idle longest
+	for i := range most { // each evicts the connection that has been idle longest
 		c, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -83,15 +82,14 @@ func TestIdleConnectionsMakeRoom(t *testing.T) {
 	}
 }
 
-// TestConnectionLimit_AllWait_RenewalsPass: acquires beyond the limit are told why; what keeps or
-// frees a lock is served.
-func TestConnectionLimit_AllWait_RenewalsPass(t *testing.T) {
+// Acquires beyond the limit are rejected with an explanation, while renewals and releases are still served.
+func TestConnectionLimit_AllBlocked_RenewalsSucceed(t *testing.T) {
 	const most = 7
 	node, waiting := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
+	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
 		waiting <- struct{}{}
 		<-ctx.Done()
-		return locks.Outcome{}, ctx.Err()
+		return locks.TimedResult{}, ctx.Err()
 	}
 	api := httpapi.New(httpapi.Config{Node: node, Connections: most + 1}).Handler()
 	ctx, stop := context.WithCancel(t.Context())
@@ -108,50 +106,50 @@ func TestConnectionLimit_AllWait_RenewalsPass(t *testing.T) {
 		formRequest("POST", "/v1/leases", ""), formRequest("PUT", "/v1/values/a", "value=1"),
 		formRequest("DELETE", "/v1/values/a", ""),
 	} {
-		resp := ask(t, api, r)
+		resp := doRequest(t, api, r)
 		if why, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != 429 ||
 			!strings.Contains(string(why), "sidecar_full") {
 			t.Errorf("%s %s: status %d, %s, %v", r.Method, r.URL.Path, resp.StatusCode, why, err)
 		}
 	}
 	for _, r := range []*http.Request{
-		formRequest("PUT", "/v1/locks/a", "lease="+chosen), formRequest("DELETE", "/v1/locks/a", "lease="+chosen),
+		formRequest("PUT", "/v1/locks/a", "lease="+clientLeaseID), formRequest("DELETE", "/v1/locks/a", "lease="+clientLeaseID),
 		formRequest("GET", "/livez", ""),
 	} {
-		if resp := ask(t, api, r); resp.StatusCode >= 300 {
+		if resp := doRequest(t, api, r); resp.StatusCode >= 300 {
 			t.Errorf("%s %s: status %d", r.Method, r.URL.Path, resp.StatusCode)
 		}
 	}
 	stop()
 	all.Wait()
-	if resp := ask(t, api, formRequest("GET", "/v1/locks/b", "")); resp.StatusCode != 200 {
+	if resp := doRequest(t, api, formRequest("GET", "/v1/locks/b", "")); resp.StatusCode != 200 {
 		t.Errorf("requests that are over still count: status %d", resp.StatusCode)
 	}
 }
 
-// A client that begins a request and goes no further must not keep others out.
-func TestConnectionLimit_HalfRequests_MakeRoom(t *testing.T) {
+// A client that stalls in the middle of a request must not lock others out.
+func TestConnectionLimit_PartialRequests_AreEvicted(t *testing.T) {
 	for what, half := range map[string]string{
 		"half a header":  "GET /",
 		"no body":        "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",
 		"half a body":    "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nttl=",
 		"a refused body": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",
 	} {
-		t.Run(what, func(t *testing.T) { halfRequestsMakeRoom(t, half) })
+		t.Run(what, func(t *testing.T) { testPartialRequestsEvicted(t, half) })
 	}
 }
 
-func halfRequestsMakeRoom(t *testing.T, half string) {
+func testPartialRequestsEvicted(t *testing.T, half string) {
 	const most = 3
 	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	handled := make(recorder, most+1)
+	handled := make(fakeRecorder, most+1)
 	api := httpapi.New(httpapi.Config{Node: newFakeNode(), Recorder: handled}).Handler()
 	s, done := httpapi.NewServer(api, nil, admission.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
 	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // only the connection limit may close a connection
-	counts := http.StateNew                   // from when on the connection is idle
+	counts := http.StateNew                   // the state from which the connection counts as idle
 	if strings.Contains(half, "\r\n\r\n") {
 		counts = http.StateActive
 	}
@@ -193,8 +191,8 @@ func halfRequestsMakeRoom(t *testing.T, half string) {
 	}
 }
 
-// visit sends one request over a connection of its own, and reads the answer.
-func visit(t *testing.T, to net.Addr) net.Conn {
+// dialAndRequest sends one request over a new connection and reads the response.
+func dialAndRequest(t *testing.T, to net.Addr) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", to.String())
 	if err != nil {
@@ -222,9 +220,9 @@ func wantClosed(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestRequestWithoutItsBodyIsAnsweredAndOver, also where nobody wants the body: net/http would wait
-// for it before the answer leaves, or after.
-func TestRequestWithoutItsBodyIsAnsweredAndOver(t *testing.T) {
+// This also applies to routes that ignore the body, because net/http would wait for it either before or after sending
+// the response.
+func TestRequest_BodyNeverArrives_RespondsAndCloses(t *testing.T) {
 	t.Parallel()
 	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -261,17 +259,17 @@ func TestRequestWithoutItsBodyIsAnsweredAndOver(t *testing.T) {
 	}
 }
 
-// TestWait_LongerThanReadTimeout_Continues: the timeout is for the request and not for its answer.
+// The read timeout applies to receiving the request, not to producing its response.
 func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode()
-		node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
+		node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
 			ctx, cancel := context.WithTimeout(ctx, wait)
 			defer cancel()
 			if <-ctx.Done(); ctx.Err() != context.DeadlineExceeded {
 				t.Errorf("the wait ended with %v", ctx.Err())
 			}
-			return granted(c), nil
+			return grantedResult(c), nil
 		}
 		network := simnet.New()
 		defer network.Close()
@@ -280,7 +278,7 @@ func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: node}).SocketHandler(), nil, nil)
-		go func() { _ = s.Serve(httpapi.Watch(l)) }()
+		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
 		defer s.Close()
 		conn, err := network.Host("client").Dial(t.Context(), "n1:80")
 		if err != nil {
@@ -303,8 +301,8 @@ func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 	})
 }
 
-// Clients that connect quickly must not close each other's connections before any is served.
-func TestConnectionLimit_ManyConnect_EachHasTime(t *testing.T) {
+// Clients that connect in quick succession must not evict each other before any of them is served.
+func TestConnectionLimit_ConnectBurst_EachGetsGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const most = 3
 		network := simnet.New()
@@ -315,7 +313,7 @@ func TestConnectionLimit_ManyConnect_EachHasTime(t *testing.T) {
 		}
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil,
 			admission.NewConnLimit(most, slog.New(slog.DiscardHandler)))
-		go func() { _ = s.Serve(httpapi.Watch(l)) }()
+		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
 		defer s.Close()
 		var clients []net.Conn
 		for range most + 1 {
@@ -337,9 +335,8 @@ func TestConnectionLimit_ManyConnect_EachHasTime(t *testing.T) {
 	})
 }
 
-// Several listeners make room at the same time. One may close the connection that another has just
-// accepted.
-func TestConnectionLimit_SeveralListeners_MakeRoom(t *testing.T) {
+// Several listeners evict at the same time, so one may close a connection that another has just accepted.
+func TestConnectionLimit_SeveralListeners_EvictConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := simnet.New()
 		defer network.Close()
@@ -354,9 +351,9 @@ func TestConnectionLimit_SeveralListeners_MakeRoom(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			go func() { _ = s.Serve(httpapi.Watch(l)) }()
+			go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
 		}
-		for range 20 { // which listener is first differs
+		for range 20 { // the order of the listeners varies
 			for i := range listeners {
 				c, err := network.Host("client").Dial(t.Context(), fmt.Sprint("n1:", 80+i))
 				if err != nil {
@@ -372,25 +369,25 @@ func TestConnectionLimit_SeveralListeners_MakeRoom(t *testing.T) {
 	})
 }
 
-// pipes is a listener whose connections buffer nothing.
-type pipes chan net.Conn
+// pipeListener is a listener whose connections are unbuffered.
+type pipeListener chan net.Conn
 
-func (p pipes) Accept() (net.Conn, error) {
+func (p pipeListener) Accept() (net.Conn, error) {
 	if c, open := <-p; open {
 		return c, nil
 	}
 	return nil, net.ErrClosed
 }
 
-func (p pipes) Close() error { close(p); return nil }
-func (pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
+func (p pipeListener) Close() error { close(p); return nil }
+func (pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
-// A client that does not read its answers must not keep others out.
-func TestConnectionLimit_AnswerIsNotRead_MakesRoom(t *testing.T) {
+// A client that does not read its responses must not lock others out.
+func TestConnectionLimit_ResponseNotRead_IsEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil,
 			admission.NewConnLimit(1, slog.New(slog.DiscardHandler)))
-		l := make(pipes)
+		l := make(pipeListener)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
 		dial := func() net.Conn {
@@ -421,13 +418,12 @@ func TestConnectionLimit_AnswerIsNotRead_MakesRoom(t *testing.T) {
 	})
 }
 
-// TestConnectionLimit_CallersWithoutKey_MakeRoomFirst has a client with an API key that is idle for
-// longer than all others.
-func TestConnectionLimit_CallersWithoutKey_MakeRoomFirst(t *testing.T) {
+// The client with an API key has been idle longer than all the others.
+func TestConnectionLimit_Unauthenticated_EvictedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ringOf(t, apitest.KeysFile)})
+		api := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)})
 		s := httpapi.NewServer(api.SocketHandler(), nil, admission.NewConnLimit(3, slog.New(slog.DiscardHandler)))
-		l := make(pipes)
+		l := make(pipeListener)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
 		ask := func(c net.Conn, path, key string) int {
@@ -468,9 +464,9 @@ func TestConnectionLimit_CallersWithoutKey_MakeRoomFirst(t *testing.T) {
 	})
 }
 
-// Whatever a caller without an API key has sent ahead is not answered.
+// Further requests that an unauthenticated caller has sent ahead get no response.
 func TestUnauthenticated_MoreRequests_AreDropped(t *testing.T) {
-	addr := serve(t, httpapi.Config{Node: newFakeNode(), Keys: ringOf(t, apitest.KeysFile)})
+	addr := serve(t, httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)})
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -488,7 +484,7 @@ func TestUnauthenticated_MoreRequests_AreDropped(t *testing.T) {
 }
 
 // A client that reads slowly must not delay the work of the sidecar.
-func TestMetrics_AnswersNotRead_AreReady(t *testing.T) {
+func TestMetrics_ResponsesNotRead_HandlerDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		running := 0
 		h := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -498,8 +494,8 @@ func TestMetrics_AnswersNotRead_AreReady(t *testing.T) {
 		})
 		api := httpapi.New(httpapi.Config{Node: newFakeNode(), MetricsHandler: h})
 		s := httpapi.NewServer(api.OpsHandler(), nil, nil)
-		l := make(pipes)
-		go func() { _ = s.Serve(httpapi.Watch(l)) }()
+		l := make(pipeListener)
+		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
 		defer s.Close()
 		client, server := net.Pipe()
 		defer client.Close()
@@ -513,11 +509,11 @@ func TestMetrics_AnswersNotRead_AreReady(t *testing.T) {
 	})
 }
 
-func TestAnswer_ClientReadsNothing_IsCutOff(t *testing.T) {
+func TestResponse_ClientNeverReads_IsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil, nil)
-		l := make(pipes)
-		go func() { _ = s.Serve(httpapi.Watch(l)) }()
+		l := make(pipeListener)
+		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
 		defer s.Close()
 		for _, path := range []string{"/livez", "/openapi.yaml", "/nothing"} {
 			client, server := net.Pipe()
@@ -526,7 +522,7 @@ func TestAnswer_ClientReadsNothing_IsCutOff(t *testing.T) {
 			if _, err := io.WriteString(client, "GET "+path+" HTTP/1.1\r\nHost: n1\r\n\r\n"); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(httpapi.LargeAnswerWrite + time.Second)
+			time.Sleep(httpapi.LargeResponseWriteTimeout + time.Second)
 			if _, err := client.Read(make([]byte, 1)); err == nil {
 				t.Errorf("%s: the connection is open", path)
 			}

@@ -15,164 +15,166 @@ import (
 	"github.com/sidelock/sidelock/httpapi/admission"
 )
 
-// A hold ends only when its client closes the connection. net/http reports that a connection ended,
-// but not why, so each connection records the reason. A client that was cut off may still be
-// running and rely on the last deadline that it received. Its hold must not be released early.
+// A hold is released only when its client closes the connection. net/http reports that a connection is gone but not
+// why, so each connection records the cause. A client that has merely lost connectivity may still be running and
+// relying on the last deadline it received, so its hold must not be released early.
 
-// Listen opens a listener for NewServer. It detects within SilentPeer that a client's machine no
-// longer answers.
+// Listen opens a listener for use with NewServer. Its connections detect an unreachable client host within
+// DeadPeerTimeout.
 func Listen(ctx context.Context, network, addr string) (net.Listener, error) {
 	config := net.ListenConfig{
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: SilentPeer / 3, Interval: SilentPeer / 3, Count: 2},
-		Control:         boundConnections,
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: DeadPeerTimeout / 3, Interval: DeadPeerTimeout / 3, Count: 2},
+		Control:         setSocketOptions,
 	}
 	l, err := config.Listen(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
-	return Watch(l), nil
+	return TrackingListener(l), nil
 }
 
-// Watch returns a listener whose connections record how they end. The client of any other
-// connection is never regarded as having closed it.
-func Watch(l net.Listener) net.Listener { return listener{Listener: l} }
+// TrackingListener wraps l so that its connections record how they were closed. A connection from any other listener
+// is never considered to have been closed by its client.
+func TrackingListener(l net.Listener) net.Listener { return trackingListener{Listener: l} }
 
-type listener struct {
+type trackingListener struct {
 	net.Listener
-	cert *Certificate // nil: no TLS
+	cert *Certificate // nil disables TLS
 	log  *slog.Logger // for failed TLS handshakes
 }
 
-func (l listener) Accept() (net.Conn, error) {
+func (l trackingListener) Accept() (net.Conn, error) {
 	socket, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	c := &connection{Conn: socket}
+	c := &trackedConn{Conn: socket}
 	if l.cert == nil {
 		return c, nil
 	}
-	return &secured{tls.Server(c, l.cert.config()), c, l.log}, nil
+	return &tlsConn{tls.Server(c, l.cert.config()), c, l.log}, nil
 }
 
-// connection records how it ended.
-type connection struct {
+// trackedConn is a connection that records how it was closed.
+type trackedConn struct {
 	net.Conn
-	end     atomic.Pointer[error]
-	bounded atomic.Bool // SetWriteDeadline has set a deadline
+	firstErr         atomic.Pointer[error]
+	hasWriteDeadline atomic.Bool // set by SetWriteDeadline
 }
 
-// SetWriteDeadline replaces the deadline that each Write has otherwise.
-func (c *connection) SetWriteDeadline(t time.Time) error {
-	c.bounded.Store(!t.IsZero())
+// SetWriteDeadline overrides the default deadline that Write sets for each call.
+func (c *trackedConn) SetWriteDeadline(t time.Time) error {
+	c.hasWriteDeadline.Store(!t.IsZero())
 	return c.Conn.SetWriteDeadline(t)
 }
 
-func (c *connection) Read(b []byte) (int, error) {
+func (c *trackedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if errors.Is(err, io.EOF) {
-		c.closedUnread() // the end may have been a reset
+		c.pollClosed() // the EOF may have been caused by a reset
 	}
-	c.note(err)
+	c.recordErr(err)
 	return n, err
 }
 
-func (c *connection) Write(b []byte) (int, error) {
-	if !c.bounded.Load() {
-		_ = c.Conn.SetWriteDeadline(time.Now().Add(AnswerWrite)) // if it fails, so does Write
+func (c *trackedConn) Write(b []byte) (int, error) {
+	if !c.hasWriteDeadline.Load() {
+		_ = c.Conn.SetWriteDeadline(time.Now().Add(ResponseWriteTimeout)) // if it fails, so does Write
 	}
 	n, err := c.Conn.Write(b)
-	c.note(err)
+	c.recordErr(err)
 	if err != nil {
-		c.dropUnsent()
+		c.discardUnsentOnClose()
 	}
 	return n, err
 }
 
-// dropUnsent makes a close free what the kernel has buffered for the client. Otherwise that data stays
-// for as long as the client's machine acknowledges probes, and it counts towards the memory of the
-// sidecar's container. The client can still read what has reached it.
-func (c *connection) dropUnsent() {
+// discardUnsentOnClose makes Close discard the data that the kernel has buffered for the client. Otherwise the data
+// would stay as long as the client's host acknowledges probes, and would count toward the memory limit of the
+// sidecar's container. The client can still read whatever it has already received.
+func (c *trackedConn) discardUnsentOnClose() {
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection is closed already
 	}
 }
 
-// CloseWrite closes the sending side. net/http needs it to deliver an answer to a request that it
-// has not read completely.
-func (c *connection) CloseWrite() error {
+// CloseWrite shuts down the sending side. net/http needs it to deliver the response to a request that it has not read
+// completely.
+func (c *trackedConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil
 }
 
-// note records the first error. It ignores expired deadlines, because net/http sets them to wake up
-// its own reader.
-func (c *connection) note(err error) {
+// recordErr records the connection's first error. It ignores deadline errors, because net/http sets deadlines to wake
+// up its own reader.
+func (c *trackedConn) recordErr(err error) {
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		first := err // a pointer to err itself would allocate it for each Read and Write
-		c.end.CompareAndSwap(nil, &first)
+		first := err // taking the address of err would allocate on every Read and Write
+		c.firstErr.CompareAndSwap(nil, &first)
 	}
 }
 
-type connectionKey struct{}
+type connKey struct{}
 
-func rememberConnection(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connectionKey{}, c)
+func contextWithConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
 }
 
-// connectionOf returns the connection of a request, or nil if it is not watched.
-func connectionOf(ctx context.Context) *connection {
-	switch c := ctx.Value(connectionKey{}).(type) {
-	case *connection:
+// connFromContext returns the connection of a request, or nil if the connection is not tracked.
+func connFromContext(ctx context.Context) *trackedConn {
+	switch c := ctx.Value(connKey{}).(type) {
+	case *trackedConn:
 		return c
-	case *secured:
+	case *tlsConn:
 		return c.socket
 	}
 	return nil
 }
 
-// disconnect closes the connection of a request in the background. All its reads and writes then fail.
-// A write deadline is not enough: net/http reads the rest of a request before it writes, and TLS sets
-// another deadline for its close message.
+// disconnect closes a request's connection in the background, which makes all reads and writes on it fail. A write
+// deadline would not be enough: net/http reads the rest of a request before it writes, and TLS sets its own deadline
+// for its close message.
 func disconnect(ctx context.Context) {
-	if c := connectionOf(ctx); c != nil {
-		c.dropUnsent()
+	if c := connFromContext(ctx); c != nil {
+		c.discardUnsentOnClose()
 		go c.Close()
-	} else if c, served := ctx.Value(connectionKey{}).(net.Conn); served {
+	} else if c, served := ctx.Value(connKey{}).(net.Conn); served {
 		go c.Close()
 	}
 }
 
-// connectionOver reports whether the other side has closed the connection. It checks the socket
-// itself, because net/http may not have noticed yet. For example, a client may have disconnected
-// while this process was paused, before its request is read.
-func connectionOver(ctx context.Context) bool {
-	c := connectionOf(ctx)
-	return c != nil && (c.end.Load() != nil || c.closedUnread())
+// isConnClosed reports whether the peer has closed the connection. It polls the socket itself, because net/http may
+// not have noticed yet. For example, a client may have disconnected while this process was paused, before its request
+// was read.
+func isConnClosed(ctx context.Context) bool {
+	c := connFromContext(ctx)
+	return c != nil && (c.firstErr.Load() != nil || c.pollClosed())
 }
 
-// watchHangUp cancels the context of a waiting request when its client closes the connection.
-// net/http does that too, and sooner, but only if the client has sent nothing after its request. The
-// watching ends with the request, whose context net/http then cancels. A client that sends much ahead
-// counts as disconnected: once the receive buffer is full, a close does not arrive.
-func (q *call) watchHangUp() {
-	if connectionOf(q.r.Context()) == nil {
+// watchDisconnect cancels the context of a blocking request when the client closes the connection. net/http does the
+// same, and sooner, but only if the client has sent nothing after its request. The watcher exits when the request
+// completes and net/http cancels its context.
+//
+// A client that sends more than maxBytesAhead further bytes is treated as disconnected, because a close cannot be
+// delivered once the receive buffer is full.
+func (req *request) watchDisconnect() {
+	if connFromContext(req.httpReq.Context()) == nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(q.r.Context())
-	q.r = q.r.WithContext(ctx)
+	ctx, cancel := context.WithCancel(req.httpReq.Context())
+	req.httpReq = req.httpReq.WithContext(ctx)
 	go func() {
 		defer cancel()
-		ticker := time.NewTicker(lookForHangUp)
+		ticker := time.NewTicker(disconnectPollInterval)
 		defer ticker.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-ticker.C:
-				if connectionOver(ctx) || unread(connectionOf(ctx).Conn) > maxAhead {
+				if isConnClosed(ctx) || unreadBytes(connFromContext(ctx).Conn) > maxBytesAhead {
 					return
 				}
 			}
@@ -180,39 +182,37 @@ func (q *call) watchHangUp() {
 	}()
 }
 
-// closedUnread reports whether the other side has closed the connection, even if unread data
-// remains, and records the reason.
-func (c *connection) closedUnread() bool {
-	over, why := hungUp(c.Conn)
-	if over {
-		c.note(why)
+// pollClosed reports whether the peer has closed the connection, even if unread data remains, and records the cause.
+func (c *trackedConn) pollClosed() bool {
+	closed, cause := pollHangup(c.Conn)
+	if closed {
+		c.recordErr(cause)
 	}
-	return over
+	return closed
 }
 
-// closedByClient reports whether the client itself closed the connection of a request. It returns
-// false if this side or a proxy closed it, if the client is unreachable, or if the connection is
-// not watched. In these cases the client may still be running. near says that the client is on this
-// host.
-func closedByClient(ctx context.Context, near bool) bool {
-	return connectionOver(ctx) && closes(*connectionOf(ctx).end.Load(), near)
+// closedByClient reports whether the client itself closed a request's connection. It returns false if this side or an
+// HTTP proxy closed it, if the client is unreachable, or if the connection is not tracked. In those cases the client
+// may still be running. local indicates that the client is on this host.
+func closedByClient(ctx context.Context, local bool) bool {
+	return isConnClosed(ctx) && isPeerClose(*connFromContext(ctx).firstErr.Load(), local)
 }
 
-// closes reports whether an error means that the other side closed the connection. A reset only
-// counts if the client is on this host, where it means that the process was killed. From another
-// host it may come from a firewall, while the client continues to work.
-func closes(end error, near bool) bool {
-	return errors.Is(end, io.EOF) || near && (errors.Is(end, syscall.ECONNRESET) || errors.Is(end, syscall.EPIPE))
+// isPeerClose reports whether err means that the peer closed the connection. A reset counts only for a local client,
+// where it means that the process was killed. For a remote client it may come from a firewall while the client keeps
+// working.
+func isPeerClose(err error, local bool) bool {
+	return errors.Is(err, io.EOF) || local && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 type connLimitKey struct{}
 
-// working tells the server's connection limit, if there is one, whether the sidecar is working for the caller.
-// While a response is being sent, it is only waiting for the client.
-func (q *call) working(active bool) {
-	ctx := q.r.Context()
+// setActive reports to the server's connection limit, if any, whether the sidecar is doing work for the caller.
+// Sending a response does not count as work, because the sidecar is only waiting for the client.
+func (req *request) setActive(active bool) {
+	ctx := req.httpReq.Context()
 	if limit, ok := ctx.Value(connLimitKey{}).(*admission.ConnLimit); ok {
-		c, _ := ctx.Value(connectionKey{}).(net.Conn)
+		c, _ := ctx.Value(connKey{}).(net.Conn)
 		limit.SetActive(c, active)
 	}
 }

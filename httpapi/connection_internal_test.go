@@ -11,36 +11,35 @@ import (
 	"testing"
 )
 
-// TestOnlyWhatTheClientDidIsItsOwnClose: a client that cannot be reached may be alive, and act on
-// the last deadline that it heard.
-func TestOnlyWhatTheClientDidIsItsOwnClose(t *testing.T) {
+// An unreachable client may still be alive and acting on the last deadline that it received.
+func TestIsPeerClose_ClassifiesErrors(t *testing.T) {
 	for _, c := range []struct {
 		err       error
-		near, far bool // whether it is, of a client on this host and of one elsewhere
+		near, far bool // expected result for a local and for a remote client
 	}{
 		{io.EOF, true, true},
-		{&net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.ECONNRESET)}, true, false}, // a firewall resets, too
+		{&net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.ECONNRESET)}, true, false}, // a firewall can also send a reset
 		{&net.OpError{Op: "write", Err: os.NewSyscallError("write", syscall.EPIPE)}, true, false},
 		{&net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.ETIMEDOUT)}, false, false},
 		{&net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.EHOSTUNREACH)}, false, false},
 		{fmt.Errorf("read: %w", net.ErrClosed), false, false},
-		{os.ErrDeadlineExceeded, false, false}, // net/http wakes its own reader so
+		{os.ErrDeadlineExceeded, false, false}, // net/http uses this to wake its own reader
 		{nil, false, false},
 	} {
 		near, far := net.Pipe()
 		defer far.Close()
-		conn := &connection{Conn: near}
-		conn.note(c.err)
-		conn.note(errors.New("what came later"))
-		ctx := rememberConnection(context.Background(), conn)
+		conn := &trackedConn{Conn: near}
+		conn.recordErr(c.err)
+		conn.recordErr(errors.New("what came later"))
+		ctx := contextWithConn(context.Background(), conn)
 		if near, far := closedByClient(ctx, true), closedByClient(ctx, false); near != c.near || far != c.far {
 			t.Errorf("%v: closed by a client on this host: %v, by one elsewhere: %v", c.err, near, far)
 		}
 	}
 }
 
-// TestClosedSocketIsSeenBeforeItIsRead, also while somebody waits to read from it.
-func TestClosedSocketIsSeenBeforeItIsRead(t *testing.T) {
+// The close is also detected while another goroutine is blocked in Read.
+func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 	for _, network := range []string{"tcp", "unix"} {
 		addr := "127.0.0.1:0"
 		if network == "unix" {
@@ -60,8 +59,8 @@ func TestClosedSocketIsSeenBeforeItIsRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer server.Close()
-		ctx := rememberConnection(t.Context(), server)
-		if connectionOver(ctx) {
+		ctx := contextWithConn(t.Context(), server)
+		if isConnClosed(ctx) {
 			t.Errorf("%s: an open connection is over", network)
 		}
 		read := make(chan error, 1)
@@ -69,7 +68,7 @@ func TestClosedSocketIsSeenBeforeItIsRead(t *testing.T) {
 			_, err := server.Read(make([]byte, 1))
 			read <- err
 		}()
-		if connectionOver(ctx) {
+		if isConnClosed(ctx) {
 			t.Errorf("%s: a connection with a reader is over", network)
 		}
 		if err := client.Close(); err != nil {
@@ -78,15 +77,15 @@ func TestClosedSocketIsSeenBeforeItIsRead(t *testing.T) {
 		if err := <-read; err != io.EOF {
 			t.Errorf("%s: %v", network, err)
 		}
-		if !connectionOver(ctx) || !closedByClient(ctx, false) {
+		if !isConnClosed(ctx) || !closedByClient(ctx, false) {
 			t.Errorf("%s: a closed connection is not over", network)
 		}
 	}
 }
 
 func TestConnection_ReadWithoutError_AllocatesNothing(t *testing.T) {
-	c := &connection{}
-	if n := testing.AllocsPerRun(100, func() { c.note(nil) }); n > 0 {
+	c := &trackedConn{}
+	if n := testing.AllocsPerRun(100, func() { c.recordErr(nil) }); n > 0 {
 		t.Errorf("each Read and Write allocates %v times", n)
 	}
 }

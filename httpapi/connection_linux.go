@@ -10,32 +10,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// boundConnections sets socket options that accepted connections inherit.
-//
-//   - Sent data may stay unacknowledged for SilentPeer. Otherwise a connection to a failed machine
-//     lasts for as long as TCP retransmits, about a quarter of an hour.
-//   - The kernel buffers at most MaxUnsent bytes that the client has no room for. Otherwise it
-//     buffers megabytes for each slow client, and they count towards the memory of the sidecar's
-//     container. For the same reason it buffers at most MaxUnread bytes that nobody has read yet.
-func boundConnections(network, _ string, raw syscall.RawConn) error {
+// setSocketOptions sets socket options that accepted connections inherit:
+//   - Sent data may remain unacknowledged for at most DeadPeerTimeout. Otherwise a connection to a failed host would
+//     last as long as TCP retransmits, about 15 minutes.
+//   - The kernel buffers at most MaxUnsentBytes beyond the client's receive window. Otherwise it would buffer
+//     megabytes for each slow client, which count toward the memory limit of the sidecar's container.
+//   - For the same reason, it buffers at most MaxUnreadBytes of received data.
+func setSocketOptions(network, _ string, raw syscall.RawConn) error {
 	if network == "unix" {
 		return nil
 	}
-	var failed error
+	var optErr error
 	err := raw.Control(func(fd uintptr) {
-		failed = errors.Join(
-			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(SilentPeer.Milliseconds())),
-			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, MaxUnsent),
-			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, MaxUnread))
+		optErr = errors.Join(
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(DeadPeerTimeout.Milliseconds())),
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, MaxUnsentBytes),
+			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, MaxUnreadBytes))
 	})
 	if err != nil {
 		return err
 	}
-	return failed
+	return optErr
 }
 
-// onSocket calls f with the file descriptor of a connection. It returns false if there is none any more.
-func onSocket(c net.Conn, f func(fd int)) bool {
+// withSocketFD calls f with the file descriptor of c. It returns false if c has no descriptor or is closed.
+func withSocketFD(c net.Conn, f func(fd int)) bool {
 	socket, ok := c.(syscall.Conn)
 	if !ok {
 		return false
@@ -44,15 +43,15 @@ func onSocket(c net.Conn, f func(fd int)) bool {
 	return err == nil && raw.Control(func(fd uintptr) { f(int(fd)) }) == nil
 }
 
-// unread returns how many bytes have arrived that this side has not read.
-func unread(c net.Conn) (bytes int) {
-	onSocket(c, func(fd int) { bytes, _ = unix.IoctlGetInt(fd, unix.TIOCINQ) })
+// unreadBytes returns the number of bytes that have been received but not yet read.
+func unreadBytes(c net.Conn) (bytes int) {
+	withSocketFD(c, func(fd int) { bytes, _ = unix.IoctlGetInt(fd, unix.TIOCINQ) })
 	return bytes
 }
 
-// peerUser returns the ID of the user who has opened a connection to a Unix socket.
-func peerUser(c net.Conn) (uid int, known bool) {
-	onSocket(c, func(fd int) {
+// peerUID returns the ID of the user who opened a Unix socket connection.
+func peerUID(c net.Conn) (uid int, known bool) {
+	withSocketFD(c, func(fd int) {
 		if peer, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
 			uid, known = int(peer.Uid), true
 		}
@@ -60,25 +59,23 @@ func peerUser(c net.Conn) (uid int, known bool) {
 	return uid, known
 }
 
-// hungUp reports whether the other side has closed the connection, even if data is still unread.
-// why is io.EOF for a normal close. hungUp does not block, and takes only the pending error from
-// the socket.
-func hungUp(c net.Conn) (over bool, why error) {
-	known := onSocket(c, func(fd int) {
+// pollHangup reports whether the peer has closed the connection, even if unread data remains. cause is io.EOF for a
+// normal close. It does not block and consumes nothing from the socket except the pending error.
+func pollHangup(c net.Conn) (closed bool, cause error) {
+	known := withSocketFD(c, func(fd int) {
 		poll := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 		if n, err := unix.Poll(poll, 0); err != nil || n == 0 {
 			return
 		}
-		over, why = true, io.EOF
-		// A reset and a timeout also end a connection, and only SO_ERROR distinguishes them. The
-		// kernel reports it once.
+		closed, cause = true, io.EOF
+		// A reset or a timeout also closes the connection, and only SO_ERROR distinguishes them. The kernel reports
+		// that error only once.
 		if code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR); err == nil && code != 0 {
-			why = os.NewSyscallError("read", syscall.Errno(code))
+			cause = os.NewSyscallError("read", syscall.Errno(code))
 		} else if _, tcp := c.(*net.TCPConn); tcp && poll[0].Revents&unix.POLLHUP != 0 {
-			// A write has already received the error. After a normal close this side would still be
-			// open.
-			why = os.NewSyscallError("read", syscall.ECONNRESET)
+			// A write has already consumed the error. After a normal close, this side would still be open.
+			cause = os.NewSyscallError("read", syscall.ECONNRESET)
 		}
 	})
-	return over && known, why
+	return closed && known, cause
 }

@@ -13,9 +13,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// TestListen_ClientDoesNotRead_KernelKeepsLittle: what the kernel keeps counts in the memory of the
-// sidecar's container.
-func TestListen_ClientDoesNotRead_KernelKeepsLittle(t *testing.T) {
+// Kernel buffers count toward the memory limit of the sidecar's container.
+func TestListen_ClientDoesNotRead_SendBufferIsBounded(t *testing.T) {
 	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -43,13 +42,13 @@ func TestListen_ClientDoesNotRead_KernelKeepsLittle(t *testing.T) {
 		n, err = served.Write(make([]byte, 4<<10))
 		taken += n
 	}
-	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 8*httpapi.MaxUnsent {
+	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 8*httpapi.MaxUnsentBytes {
 		t.Errorf("%d bytes were taken: %v", taken, err)
 	}
 }
 
-// Data that a client sends ahead counts too.
-func TestListen_ClientSendsAhead_KernelKeepsLittle(t *testing.T) {
+// Data that a client sends ahead also counts toward the memory limit.
+func TestListen_ClientSendsAhead_ReceiveBufferIsBounded(t *testing.T) {
 	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -67,25 +66,26 @@ func TestListen_ClientSendsAhead_KernelKeepsLittle(t *testing.T) {
 		t.Fatal(err)
 	}
 	taken, err := client.Write(make([]byte, 1<<20))
-	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 4*httpapi.MaxUnread {
+	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 4*httpapi.MaxUnreadBytes {
 		t.Errorf("%d bytes were taken: %v", taken, err)
 	}
 }
 
-// A close behind unread data does not arrive. The request would wait for a client that has left.
-func TestAcquire_ClientSendsMuchAhead_IsGivenUp(t *testing.T) {
+// A close that is queued behind unread data is never delivered, so the request would keep waiting for a client that
+// is gone.
+func TestAcquire_ClientSendsTooMuchAhead_IsCanceled(t *testing.T) {
 	node, gaveUp := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.Outcome, error) {
+	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.TimedResult, error) {
 		<-ctx.Done()
 		close(gaveUp)
-		return locks.Outcome{}, ctx.Err()
+		return locks.TimedResult{}, ctx.Err()
 	}
 	client, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	ahead := make([]byte, 2*httpapi.MaxUnread)
+	ahead := make([]byte, 2*httpapi.MaxUnreadBytes)
 	if _, err := client.Write(append([]byte("POST /v1/locks/a?wait=1h HTTP/1.1\r\nHost: localhost\r\n\r\n"), ahead...)); err != nil {
 		t.Fatal(err)
 	}

@@ -7,16 +7,15 @@ import (
 	"syscall"
 )
 
-// boundConnections does nothing on this system. The failure of a client's machine is noticed when
-// TCP gives up.
-func boundConnections(string, string, syscall.RawConn) error { return nil }
+// setSocketOptions does nothing on this platform. A failed client host is detected when TCP gives up.
+func setSocketOptions(string, string, syscall.RawConn) error { return nil }
 
-// hungUp always returns false, because sidecars are built for Linux. On this system net/http
-// notices most disconnects, slightly later.
-func hungUp(net.Conn) (over bool, why error) { return false, nil }
+// pollHangup always returns false, because sidecars target Linux. On this platform, net/http notices most disconnects
+// slightly later.
+func pollHangup(net.Conn) (closed bool, cause error) { return false, nil }
 
-// peerUser returns false: the user is not known on this system.
-func peerUser(net.Conn) (uid int, known bool) { return 0, false }
+// peerUID always returns false, because the user is not known on this platform.
+func peerUID(net.Conn) (uid int, known bool) { return 0, false }
 
-// unread returns 0: how much a client has sent ahead is not known on this system.
-func unread(net.Conn) int { return 0 }
+// unreadBytes always returns 0, because the amount of unread data is not known on this platform.
+func unreadBytes(net.Conn) int { return 0 }

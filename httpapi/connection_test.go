@@ -18,7 +18,7 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-func TestWaitEndsWhenTheClientHangsUp(t *testing.T) {
+func TestWait_ClientDisconnects_IsCanceled(t *testing.T) {
 	t.Parallel()
 	const path = "/v1/locks/a"
 	for name, raw := range map[string]string{
@@ -32,13 +32,13 @@ func TestWaitEndsWhenTheClientHangsUp(t *testing.T) {
 		"second request":   "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n|POST " + path + "?wait=24h HTTP/1.1\r\nHost: localhost\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			node, recorded := newFakeNode(), make(recorder, 10)
+			node, recorded := newFakeNode(), make(fakeRecorder, 10)
 			waiting, left := make(chan struct{}), make(chan error, 1)
-			node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
+			node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
 				close(waiting)
 				<-ctx.Done()
 				left <- ctx.Err()
-				return locks.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
+				return locks.TimedResult{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
 			}
 			conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node, Recorder: recorded}))
 			if err != nil {
@@ -76,13 +76,13 @@ func TestWaitEndsWhenTheClientHangsUp(t *testing.T) {
 	}
 }
 
-// A client that has closed only its sending side reads the answer.
-func TestAcquire_ClientGone_AnswersUnknownOutcome(t *testing.T) {
+// A client that has closed only its sending side can still read the response.
+func TestAcquire_ClientHalfCloses_ReturnsOutcomeUnknown(t *testing.T) {
 	ctx, hangUp := context.WithCancel(t.Context())
 	node := newFakeNode()
-	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.Outcome, error) {
+	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.TimedResult, error) {
 		hangUp()
-		return locks.Outcome{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
+		return locks.TimedResult{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
 	}
 	w := httptest.NewRecorder()
 	httpapi.New(httpapi.Config{Node: node}).Handler().ServeHTTP(w, formRequest("POST", "/v1/locks/a", "").WithContext(ctx))
@@ -103,26 +103,26 @@ func receive[T any](t *testing.T, c <-chan T) T {
 	}
 }
 
-// recorder collects what is counted, without the seconds.
-type recorder chan string
+// fakeRecorder collects the recorded metrics, without their durations.
+type fakeRecorder chan string
 
-var _ httpapi.Recorder = recorder(nil)
+var _ httpapi.Recorder = fakeRecorder(nil)
 
-func (r recorder) Request(op, code string, seconds float64) {
+func (r fakeRecorder) Request(op, code string, seconds float64) {
 	if seconds < 0 {
 		code = "negative time"
 	}
 	r <- op + " " + code
 }
 
-func (r recorder) Jeopardy() { r <- "jeopardy" }
+func (r fakeRecorder) Jeopardy() { r <- "jeopardy" }
 
-func (r recorder) PipelineLine() { r <- "line" }
+func (r fakeRecorder) PipelineRequest() { r <- "line" }
 
-func (r recorder) PipelineRefusal() { r <- "refusal" }
+func (r fakeRecorder) PipelineRejected() { r <- "refusal" }
 
-func TestRequestsAreCountedByOpAndCode(t *testing.T) {
-	r := make(recorder, 1)
+func TestMetrics_CountRequestsByOpAndCode(t *testing.T) {
+	r := make(fakeRecorder, 1)
 	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Recorder: r}).Handler()
 	for _, tc := range []struct{ method, target, body, want string }{
 		{"POST", "/v1/locks/a", "", "lock_acquire ok"},
@@ -133,22 +133,22 @@ func TestRequestsAreCountedByOpAndCode(t *testing.T) {
 		{"PATCH", "/v1/locks/a", "", "other method_not_allowed"},
 		{"GET", "/livez", "", "livez ok"},
 	} {
-		ask(t, h, formRequest(tc.method, tc.target, tc.body))
+		doRequest(t, h, formRequest(tc.method, tc.target, tc.body))
 		if got := <-r; got != tc.want {
 			t.Errorf("%s %s: %q, want %q", tc.method, tc.target, got, tc.want)
 		}
 	}
 }
 
-// A deadline set for one answer must not strike the next one on the same connection, nor a wait.
-func TestConnectionOutlivesLargeAnswersAndSlowWaits(t *testing.T) {
+// A deadline set for one response must not affect the next response or a blocking request on the same connection.
+func TestConnection_SurvivesLargeResponsesAndLongWaits(t *testing.T) {
 	node := newFakeNode()
-	infos := make([]lease.Info, 1000)
+	infos := make([]lease.ResourceInfo, 1000)
 	for i := range infos {
-		infos[i] = lease.Info{Name: fmt.Sprintf("lock-%d", i), Holders: []lease.Holder{holder}}
+		infos[i] = lease.ResourceInfo{Name: fmt.Sprintf("lock-%d", i), Holders: []lease.Holder{holder}}
 	}
-	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-		return lease.Answer{Infos: infos}, locks.ReadInfo{Index: 1}, nil
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		return lease.QueryResult{Infos: infos}, locks.ReadInfo{Index: 1}, nil
 	}
 	conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node}))
 	if err != nil {
@@ -165,29 +165,29 @@ func TestConnectionOutlivesLargeAnswersAndSlowWaits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		check(t).Validate(t, r, resp)
-		if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < httpapi.LargeAnswerBytes {
+		openAPIChecker(t).Validate(t, r, resp)
+		if n, err := io.Copy(io.Discard, resp.Body); err != nil || n < httpapi.LargeResponseBytes {
 			t.Fatalf("%d bytes, %v", n, err)
 		}
 	}
 }
 
-// deadlines notes the write deadlines of a connection.
-type deadlines struct {
+// deadlineRecorder records the write deadlines that are set on a connection.
+type deadlineRecorder struct {
 	*httptest.ResponseRecorder
 	set []time.Time
 }
 
-func (d *deadlines) SetWriteDeadline(t time.Time) error {
+func (d *deadlineRecorder) SetWriteDeadline(t time.Time) error {
 	d.set = append(d.set, t)
 	return nil
 }
 
-func TestLargeAnswerHasADeadlineThatEndsWithIt(t *testing.T) {
+func TestLargeResponse_SetsAndClearsWriteDeadline(t *testing.T) {
 	node := newFakeNode()
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	for target, large := range map[string]bool{"/openapi.yaml": true, "/v1/locks/a": false} {
-		w := &deadlines{ResponseRecorder: httptest.NewRecorder()}
+		w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
 		h.ServeHTTP(w, formRequest("GET", target, ""))
 		if !large {
 			if len(w.set) != 0 {
@@ -195,13 +195,13 @@ func TestLargeAnswerHasADeadlineThatEndsWithIt(t *testing.T) {
 			}
 			continue
 		}
-		if len(w.set) != 2 || w.set[0].IsZero() || time.Until(w.set[0]) > httpapi.LargeAnswerWrite || !w.set[1].IsZero() {
+		if len(w.set) != 2 || w.set[0].IsZero() || time.Until(w.set[0]) > httpapi.LargeResponseWriteTimeout || !w.set[1].IsZero() {
 			t.Errorf("%s: deadlines %v", target, w.set)
 		}
 	}
 }
 
-func TestNameMayBeEscapedInThePath(t *testing.T) {
+func TestPath_EscapedName_IsAccepted(t *testing.T) {
 	node := newFakeNode()
 	addr := serve(t, httpapi.Config{Node: node})
 	resp, err := http.Post("http://"+addr+"/v1/locks/app%3A%61", "", nil)
@@ -209,7 +209,7 @@ func TestNameMayBeEscapedInThePath(t *testing.T) {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	if got := node.last(t).Name; got != "app:a" {
+	if got := node.lastCommand(t).Name; got != "app:a" {
 		t.Errorf("the name is %q", got)
 	}
 }

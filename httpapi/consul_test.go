@@ -19,10 +19,10 @@ import (
 
 const consulSession = "0a0a0a0a-0000-4000-8000-000000000000"
 
-func TestConsul_LeftOut_IsNotThere(t *testing.T) {
-	h := httpapi.New(httpapi.Config{Node: newFakeNode(), WithoutConsul: true}).Handler()
+func TestConsul_Disabled_RoutesAreAbsent(t *testing.T) {
+	h := httpapi.New(httpapi.Config{Node: newFakeNode(), DisableConsul: true}).Handler()
 	for _, path := range []string{"/v1/kv/a", "/v1/agent/self", "/v1/session/info/" + consulSession} {
-		w := httptest.NewRecorder() // not ask: the description has these calls
+		w := httptest.NewRecorder() // bypass doRequest, because openapi.yaml does list these endpoints
 		h.ServeHTTP(w, formRequest("GET", path, ""))
 		if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "not_found") {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
@@ -30,18 +30,18 @@ func TestConsul_LeftOut_IsNotThere(t *testing.T) {
 	}
 }
 
-func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
+func TestConsul_Keys_MatchOpenAPI(t *testing.T) {
 	node := newFakeNode()
-	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-		grant := consul.Grant{Session: consulSession, Closed: consul.MinClosed}
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		grant := consul.Grant{Session: consulSession, LockDelay: consul.MinLockDelay}
 		holder := lease.Holder{Token: 17, Value: grant.Encode(), ExpiresIn: time.Minute}
-		in := lease.Info{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, Stored: &lease.StoredValue{Data: "me", CreateIndex: 700}}
-		if q.Kind == lease.QueryNames {
-			return lease.Answer{Valued: 900, Infos: []lease.Info{in, {Name: "app:next", Index: 800, Stored: in.Stored}}}, locks.ReadInfo{}, nil
+		in := lease.ResourceInfo{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, Value: &lease.StoredValue{Data: "me", CreateIndex: 700}}
+		if q.Kind == lease.QueryList {
+			return lease.QueryResult{ValuesIndex: 900, Infos: []lease.ResourceInfo{in, {Name: "app:next", Index: 800, Value: in.Value}}}, locks.ReadInfo{}, nil
 		}
-		return lease.Answer{Info: &in}, locks.ReadInfo{}, nil
+		return lease.QueryResult{Info: &in}, locks.ReadInfo{}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Clock: new(handClock)}).Handler()
+	h := httpapi.New(httpapi.Config{Node: node, Clock: new(manualClock)}).Handler()
 	const entry = `{"LockIndex":17,"Key":"app/lock","Flags":0,"Value":"bWU=","Session":"` + consulSession +
 		`","CreateIndex":1400,"ModifyIndex":1800}`
 	for path, want := range map[string]string{
@@ -50,7 +50,7 @@ func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 		"app?keys":     `["app/lock","app/next"]` + "\n",
 		"app/?recurse": "[" + entry + `,{"LockIndex":0,"Key":"app/next","Flags":0,"Value":"bWU=","CreateIndex":1400,"ModifyIndex":1600}]` + "\n",
 	} {
-		resp := ask(t, h, formRequest("GET", "/v1/kv/"+path, ""))
+		resp := doRequest(t, h, formRequest("GET", "/v1/kv/"+path, ""))
 		body, _ := io.ReadAll(resp.Body)
 		if resp.StatusCode != http.StatusOK || resp.Header.Get("X-Consul-Index") != "1800" || string(body) != want {
 			t.Errorf("%s: status %d, header %v, %s", path, resp.StatusCode, resp.Header, body)
@@ -58,17 +58,17 @@ func TestConsul_Keys_AreSentAsDescribed(t *testing.T) {
 	}
 }
 
-func TestConsul_StatusCodes_MatchDescription(t *testing.T) {
+func TestConsul_StatusCodes_MatchOpenAPI(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode()
-		node.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		node.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 			if q.Name == "cut-off" {
 				<-ctx.Done()
-				return lease.Answer{}, locks.ReadInfo{}, &raftnode.Error{Code: raftnode.NoLeader}
+				return lease.QueryResult{}, locks.ReadInfo{}, &raftnode.Error{Code: raftnode.NoLeader}
 			}
-			return lease.Answer{Info: new(lease.Info)}, locks.ReadInfo{}, nil
+			return lease.QueryResult{Info: new(lease.ResourceInfo)}, locks.ReadInfo{}, nil
 		}
-		h := httpapi.New(httpapi.Config{Node: node, Clock: bubbleClock{time.Now()}}).Handler()
+		h := httpapi.New(httpapi.Config{Node: node, Clock: synctestClock{time.Now()}}).Handler()
 		for _, c := range []struct {
 			method, path, body string
 			want               int
@@ -79,15 +79,15 @@ func TestConsul_StatusCodes_MatchDescription(t *testing.T) {
 			{"PUT", "/v1/txn", `[{"KV": {"Verb": "set", "Key": "a"}}]`, http.StatusOK},
 			{"PUT", "/v1/txn", `[{"KV": {"Verb": "cas", "Key": "a", "Index": 7}}]`, http.StatusConflict},
 		} {
-			if resp := ask(t, h, formRequest(c.method, c.path, c.body)); resp.StatusCode != c.want {
+			if resp := doRequest(t, h, formRequest(c.method, c.path, c.body)); resp.StatusCode != c.want {
 				t.Errorf("%s %s: status %d, want %d", c.method, c.path, resp.StatusCode, c.want)
 			}
 		}
 	})
 }
 
-// bubbleClock follows the fake time of a synctest bubble.
-type bubbleClock struct{ began time.Time }
+// synctestClock follows the fake time of a synctest bubble.
+type synctestClock struct{ start time.Time }
 
-func (c bubbleClock) Steady() time.Duration { return time.Since(c.began) }
-func (c bubbleClock) Boot() time.Duration   { return time.Since(c.began) }
+func (c synctestClock) Monotonic() time.Duration { return time.Since(c.start) }
+func (c synctestClock) Boot() time.Duration      { return time.Since(c.start) }

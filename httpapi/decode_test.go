@@ -13,23 +13,23 @@ import (
 
 var allParams = pQuorum.bit<<1 - 1
 
-func decodeString(query, contentType, body string, allowed params) (values, *problem) {
+func decodeString(query, contentType, body string, allowed paramSet) (paramValues, *problem) {
 	r := httptest.NewRequest(http.MethodPost, "/v1/locks/a", strings.NewReader(body))
 	r.URL.RawQuery = query
 	r.Header.Set("Content-Type", contentType)
-	var v values
-	p := decode(r, []byte(body), allowed, &v)
+	var v paramValues
+	p := decodeParams(r, []byte(body), allowed, &v)
 	return v, p
 }
 
-func TestParametersMeanTheSameWhereverTheyStand(t *testing.T) {
+func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
 	const asForm = "owner=web-0+%C3%A9&ttl=1m30s&wait=500ms&lease=0123456789012345678901&limit=1&round=mon+1&attempts=2&metadata.b=2&metadata.a=%3D%26&token=1763846400000042&value=http://x:1/"
 	const asJSON = `{"owner":"web-0 é","ttl":"1m30s","wait":"500ms","lease":"0123456789012345678901","limit":1,"round":"mon 1","attempts":2,
 		"metadata":{"b":"2","a":"=&"},"token":1763846400000042,"value":"http:\/\/x:1/"}`
-	want := values{
-		given: set(pOwner, pTTL, pWait, pLease, pLimit, pRound, pAttempts, pMetadata, pToken, pValue), owner: "web-0 é",
+	want := paramValues{
+		given: newParamSet(pOwner, pTTL, pWait, pLease, pLimit, pRound, pAttempts, pMetadata, pToken, pValue), owner: "web-0 é",
 		ttl:  90 * time.Second,
-		wait: 500 * time.Millisecond, lease: "0123456789012345678901", limit: 1, round: lease.RoundRequest{Name: "mon 1", Runs: 2},
+		wait: 500 * time.Millisecond, lease: "0123456789012345678901", limit: 1, round: lease.RoundRequest{Name: "mon 1", MaxRuns: 2},
 		metadata: []lease.Pair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}},
 		token:    1763846400000042, value: "http://x:1/",
 	}
@@ -46,7 +46,7 @@ func TestParametersMeanTheSameWhereverTheyStand(t *testing.T) {
 	}
 }
 
-func TestOffenderIsNamed(t *testing.T) {
+func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 	for _, tc := range []struct{ query, body, param, detail string }{
 		{"tll=1s", "", "tll", `there is no parameter "tll"`},
 		{"TTL=1s", "", "TTL", "this call takes owner, ttl"},
@@ -83,7 +83,7 @@ func TestDecode_JSONAsForm_NamesTheHeader(t *testing.T) {
 	}
 }
 
-func TestLeaseIDsAreNotRepeatedInErrors(t *testing.T) {
+func TestDecode_Errors_OmitLeaseIDs(t *testing.T) {
 	const secret = "Zm9yYmlkZGVuLXNlY3JldA"
 	for _, in := range [][2]string{
 		{"lease=" + secret + "!", ""}, {"lease=" + secret + "&lease=" + secret, ""}, {"lease=" + secret, `{"lease":"` + secret + `"}`},
@@ -107,15 +107,15 @@ func FuzzDecode(f *testing.F) {
 		}
 		v, p := decodeString(query, media, body, allParams)
 		if p != nil {
-			if _, ok := classes[p.code]; !ok || p.detail == "" {
+			if _, ok := codeInfos[p.code]; !ok || p.detail == "" {
 				t.Fatalf("a refusal without code or detail: %+v", p)
 			}
 			return
 		}
-		// What was accepted is within its bounds, whatever was sent.
-		if v.given.has(pTTL) && lease.ValidTTL(v.ttl) != nil || v.wait < 0 || v.wait > lease.MaxWait ||
-			v.given.has(pOwner) && lease.ValidOwner(v.owner) != nil || lease.ValidMetadata(v.metadata) != nil ||
-			v.given.has(pLease) && lease.ValidLeaseID(v.lease) != nil || lease.ValidLimit(v.limit) != nil ||
+		// Whatever the input, accepted values must be within their bounds.
+		if v.given.has(pTTL) && lease.ValidateTTL(v.ttl) != nil || v.wait < 0 || v.wait > lease.MaxWait ||
+			v.given.has(pOwner) && lease.ValidateOwner(v.owner) != nil || lease.ValidateMetadata(v.metadata) != nil ||
+			v.given.has(pLease) && lease.ValidateLeaseID(v.lease) != nil || lease.ValidateLimit(v.limit) != nil ||
 			v.token > MaxInteger {
 			t.Fatalf("accepted: %+v", v)
 		}

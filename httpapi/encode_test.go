@@ -15,8 +15,8 @@ func FuzzAnswersAreJSONWhateverTheyCarry(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		var e encoder
-		e.value(api.Candidate{Owner: s, Metadata: metadata([]lease.Pair{{Key: s, Value: s}, {Key: s + "\xff"}})})
+		var e jsonBuffer
+		e.encode(api.Candidate{Owner: s, Metadata: toMetadata([]lease.Pair{{Key: s, Value: s}, {Key: s + "\xff"}})})
 		var got api.Candidate
 		if err := json.Unmarshal(e.b, &got); err != nil {
 			t.Fatalf("%v: %s", err, e.b)

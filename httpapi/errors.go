@@ -11,22 +11,22 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// clientGone is only used in metrics, because the client has disconnected and gets no answer.
+// clientGone appears only in metrics, because the client has disconnected and receives no response.
 const clientGone lease.Code = "client_gone"
 
-type class struct {
+type codeInfo struct {
 	status int
-	advice string // what to do next; used if the refusal has no detail of its own
+	hint   string // what to do next; used if the problem has no detail of its own
 }
 
-// retryable reports whether the same call may succeed later.
-func (c class) retryable() bool {
+// retryable reports whether the same request may succeed later.
+func (c codeInfo) retryable() bool {
 	return c.status == 423 || c.status == 429 || c.status > 500
 }
 
-// classes maps each error code to its status and texts. A test checks that it contains all codes
-// that a client can get.
-var classes = map[lease.Code]class{
+// codeInfos maps each error code to its HTTP status and hint. A test checks that it covers every code that a client
+// can receive.
+var codeInfos = map[lease.Code]codeInfo{
 	lease.InvalidRequest:   {400, ""},
 	lease.InvalidName:      {400, ""},
 	lease.InvalidTTL:       {400, ""},
@@ -89,28 +89,28 @@ var classes = map[lease.Code]class{
 		"it may have happened; repeat the call, with the same lease, to learn and to settle it"},
 }
 
-// label returns the value of the code label in metrics.
-func label(c lease.Code) string { return cmp.Or(string(c), "ok") }
+// codeLabel returns the value of the "code" label in metrics.
+func codeLabel(c lease.Code) string { return cmp.Or(string(c), "ok") }
 
-// problem is an error for the caller. Only code is required.
+// problem is an error to be returned to the caller. Only code is required.
 type problem struct {
 	code   lease.Code
 	detail string
 	param  string
-	lease  lease.ID      // for outcome_unknown: the lease ID for repeating the call
+	lease  lease.ID      // for outcome_unknown, the lease ID with which to retry
 	result *lease.Result // result of the state machine, if any
-	names  []string      // of the request, if it has several
-	reason string        // for lease_ended without a result: why the lease ended
-	why    string        // with reason
+	names  []string      // lock names of a multi-lock request
+	reason string        // for lease_ended without a result, why the lease was terminated
+	why    string        // free text that accompanies reason
 
 	consulStatus int // overrides the status in Consul's API; 0 keeps the default
 }
 
-func (p *problem) document(c class) *api.Problem {
+func (p *problem) toAPI(c codeInfo) *api.Problem {
 	out := &api.Problem{
-		Type: api.ProblemType + string(p.code), Code: string(p.code), Title: title(p.code), Status: c.status,
+		Type: api.ProblemType + string(p.code), Code: string(p.code), Title: codeTitle(p.code), Status: c.status,
 		Retryable: c.retryable(),
-		Detail:    p.text(c), Param: p.param, Lease: string(p.lease),
+		Detail:    p.message(c), Param: p.param, Lease: string(p.lease),
 	}
 	r := p.result
 	if r == nil {
@@ -119,81 +119,82 @@ func (p *problem) document(c class) *api.Problem {
 	}
 	switch p.code {
 	case lease.LockHeld, lease.WaitTimeout:
-		out.QueueLength, out.Holders = new(int(r.QueueLength)), convert(r.Holders, holderSummary)
+		out.QueueLength, out.Holders = new(int(r.QueueLength)), mapSlice(r.Holders, toHolderSummary)
 	case lease.TooManyWaiters:
 		out.QueueLength = new(int(r.QueueLength))
 	case lease.StaleToken:
-		out.Holders = convert(r.Holders, holderSummary)
+		out.Holders = mapSlice(r.Holders, toHolderSummary)
 	case lease.ValueChanged:
 		out.Version, out.Deleted = uint64(r.Version), r.Detail == lease.DetailValueDeleted
 	case lease.LeaseEnded:
 		if r.Reason != lease.NotEnded {
 			out.Reason, out.EndedAgo = r.Reason.String(), new(millis(r.EndedAgo))
 		}
-		out.Why = r.Why
+		out.Why = r.Message
 	}
 	return out
 }
 
-func (p *problem) text(c class) string {
+func (p *problem) message(c codeInfo) string {
 	if p.detail != "" {
 		return p.detail
 	}
-	if sentence := p.cause(); sentence != "" {
-		return sentence
+	if msg := p.rejectionMessage(); msg != "" {
+		return msg
 	}
-	if c.advice != "" {
-		return c.advice
+	if c.hint != "" {
+		return c.hint
 	}
-	return title(p.code) + "; see /openapi.yaml"
+	return codeTitle(p.code) + "; see /openapi.yaml"
 }
 
-func title(c lease.Code) string { return strings.ReplaceAll(string(c), "_", " ") }
+func codeTitle(c lease.Code) string { return strings.ReplaceAll(string(c), "_", " ") }
 
-// retryAfter returns the Retry-After header of a problem in whole seconds, or 0 for none.
+// retryAfter returns the value of the Retry-After header in whole seconds, or 0 if the header should be omitted.
 func (p *problem) retryAfter(status int) int64 {
 	switch status {
 	case 423, 429, 503:
 	default:
 		return 0
 	}
-	d := RetryAfterDefault
+	d := DefaultRetryAfter
 	if p.result != nil && p.result.RetryAfter > 0 {
-		d = min(p.result.RetryAfter, RetryAfterMost) // a holder may release before its deadline
+		d = min(p.result.RetryAfter, MaxRetryAfter) // a holder may release before its deadline
 	}
 	return int64((d + time.Second - 1) / time.Second) // rounded up, so never 0
 }
 
-// cause returns a sentence for a refusal by the state machine that says more than the code, or "".
-func (p *problem) cause() string {
+// rejectionMessage explains a rejection by the state machine in more detail than its code does. It returns "" if
+// there is nothing to add.
+func (p *problem) rejectionMessage() string {
 	r := p.result
 	if r == nil {
 		return ""
 	}
 	switch r.Detail {
-	case lease.DetailOtherName:
+	case lease.DetailOtherResource:
 		return "this lease belongs to another name; make one with POST /v1/leases to hold several"
 	case lease.DetailExplicitLease:
 		return "a hold, and several locks at once, need a lease of their own, not one made with POST /v1/leases"
-	case lease.DetailManyPlaces:
-		return fmt.Sprintf("one lease holds and waits for at most %d names; make another one", lease.MaxPlaces)
-	case lease.DetailLeases, lease.DetailBytes:
-		return "the group has its limit of " + lease.LimitText(r.Detail, r.Max)
-	case lease.DetailRecentLeases:
-		return "the group has its limit of " + lease.LimitText(r.Detail, r.Max) +
+	case lease.DetailMaxClaims:
+		return fmt.Sprintf("one lease holds and waits for at most %d names; make another one", lease.MaxClaims)
+	case lease.DetailMaxLeases, lease.DetailMaxBytes:
+		return "the group has its limit of " + lease.DescribeLimit(r.Detail, r.Max)
+	case lease.DetailMaxTombstones:
+		return "the group has its limit of " + lease.DescribeLimit(r.Detail, r.Max) +
 			": try again later, or take many locks with one lease"
-	case lease.DetailRecentOfKey:
+	case lease.DetailKeyTombstones:
 		return "this API key has ended too many leases in the last minute: try again later, or take many locks with one lease"
-	case lease.DetailRoundsOfKey:
+	case lease.DetailKeyRounds:
 		return "this API key has used too many locks for rounds, which are remembered for 400 days each: " +
 			"use one lock for all rounds of a job"
-	case lease.DetailRounds:
+	case lease.DetailMaxRounds:
 		return fmt.Sprintf("the group remembers the rounds of %d locks for 400 days each, and has no room for another lock: "+
 			"use one lock for all rounds of a job", r.Max)
 	case lease.DetailValueDeleted:
 		return fmt.Sprintf("the value was deleted during this grant, so this write was rejected as a possible "+
 			"delayed duplicate; to write a new value, pass version=%d", r.Version)
-	case lease.DetailValuesOfKey:
+	case lease.DetailKeyValueBytes:
 		return "the values of this API key take as much room as is left for those of all others: " +
 			"delete some that nobody needs"
 	}
@@ -206,7 +207,7 @@ func (p *problem) cause() string {
 		return name + " is free, but an earlier request waits for it and another lock at once"
 	case r.Code == lease.LockHeld && len(p.names) > 1:
 		return name + " is taken, and the request needs all its locks at once"
-	case r.Code == lease.NotHolder && r.Standing == lease.Waiting:
+	case r.Code == lease.NotHolder && r.State == lease.Waiting:
 		return "this lease still waits in line"
 	case r.Code == lease.StaleToken && r.Token != 0:
 		return "this lease has the name by another grant, or waits for it"

@@ -19,12 +19,12 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// fakeSub delivers what a test gives it, and then nothing.
-type fakeSub struct{ deliveries chan events.Delivery }
+// fakeSubscription delivers what the test supplies, and then nothing more.
+type fakeSubscription struct{ deliveries chan events.Delivery }
 
-var _ events.Subscription = fakeSub{}
+var _ events.Subscription = fakeSubscription{}
 
-func (s fakeSub) Next(ctx context.Context) (events.Delivery, error) {
+func (s fakeSubscription) Next(ctx context.Context) (events.Delivery, error) {
 	select {
 	case d, ok := <-s.deliveries:
 		if !ok {
@@ -36,18 +36,18 @@ func (s fakeSub) Next(ctx context.Context) (events.Delivery, error) {
 	}
 }
 
-func (fakeSub) Position() events.ID { return events.ID{Index: 930} }
-func (fakeSub) Index() uint64       { return 928 }
-func (fakeSub) Age() time.Duration  { return 7 * time.Millisecond }
+func (fakeSubscription) Position() events.ID { return events.ID{Index: 930} }
+func (fakeSubscription) Index() uint64       { return 928 }
+func (fakeSubscription) Age() time.Duration  { return 7 * time.Millisecond }
 
-// subscribed is a node whose subscribers get what their filter selects of these deliveries, and are then
-// cut off as too slow.
-func subscribed(deliveries ...events.Delivery) *fakeNode {
+// nodeWithDeliveries returns a node whose subscribers receive the deliveries that match their filter, and are then
+// dropped as too slow.
+func nodeWithDeliveries(deliveries ...events.Delivery) *fakeNode {
 	n := newFakeNode()
 	n.subscribe = func(_ context.Context, _ *events.ID, f events.Filter) (events.Subscription, error) {
-		s := fakeSub{make(chan events.Delivery, len(deliveries))}
+		s := fakeSubscription{make(chan events.Delivery, len(deliveries))}
 		for _, d := range deliveries {
-			excluded := func(e events.Event) bool { return !f.Wants(&e.Event) }
+			excluded := func(e events.Event) bool { return !f.Matches(&e.Event) }
 			d.Events = slices.DeleteFunc(slices.Clone(d.Events), excluded)
 			if d.State != nil || len(d.Events) > 0 {
 				s.deliveries <- d
@@ -59,9 +59,9 @@ func subscribed(deliveries ...events.Delivery) *fakeNode {
 	return n
 }
 
-// stateOf is a state in which so many locks are held, with this metadata, one of them with a queue,
-// and one election is led.
-func stateOf(t *testing.T, locks int, metadata ...lease.Pair) *lease.Snapshot {
+// snapshotWithLocks returns a state with the given number of held locks, each with the given metadata. One lock has a
+// queue, and one election has a leader.
+func snapshotWithLocks(t *testing.T, locks int, metadata ...lease.Pair) *lease.Snapshot {
 	t.Helper()
 	s, settings := lease.New(), lease.DefaultSettings()
 	commands := []lease.Command{{Op: lease.OpConfigure, MinToken: 1000, Settings: &settings},
@@ -69,7 +69,7 @@ func stateOf(t *testing.T, locks int, metadata ...lease.Pair) *lease.Snapshot {
 	seq := uint64(0)
 	add := func(c lease.Command) {
 		seq++
-		c.Identity, c.Op, c.TTL, c.Limit = lease.Identity{Session: 1, Seq: seq}, lease.OpAcquire, time.Minute, 1
+		c.CommandID, c.Op, c.TTL, c.Limit = lease.CommandID{Session: 1, Seq: seq}, lease.OpAcquire, time.Minute, 1
 		c.Owner, c.Lease = "web-0", lease.ID(fmt.Sprintf("lease-of-a-test-%08d", seq))
 		commands = append(commands, c)
 	}
@@ -83,17 +83,17 @@ func stateOf(t *testing.T, locks int, metadata ...lease.Pair) *lease.Snapshot {
 	return &snap
 }
 
-func TestEventStreamBeginsWithTheWholeStateInParts(t *testing.T) {
-	t.Run("many small ones", func(t *testing.T) { wantInParts(t, 5000) })
+func TestEventStream_StartsWithFullStateInFrames(t *testing.T) {
+	t.Run("many small ones", func(t *testing.T) { wantStateInFrames(t, 5000) })
 	t.Run("with metadata", func(t *testing.T) {
-		wantInParts(t, 1000,
+		wantStateInFrames(t, 1000,
 			lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
 	})
 }
 
-func wantInParts(t *testing.T, locks int, metadata ...lease.Pair) {
-	state := events.Delivery{State: stateOf(t, locks, metadata...), ID: events.ID{Index: 914}}
-	s := open(t, serve(t, httpapi.Config{Node: subscribed(state)}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+func wantStateInFrames(t *testing.T, locks int, metadata ...lease.Pair) {
+	state := events.Delivery{State: snapshotWithLocks(t, locks, metadata...), ID: events.ID{Index: 914}}
+	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithDeliveries(state)}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	var names []string
 	parts, queued, elections := 0, 0, 0
 	for {
@@ -135,7 +135,7 @@ func wantInParts(t *testing.T, locks int, metadata ...lease.Pair) {
 	}
 }
 
-// slowWriter takes each frame in time, and no more than that.
+// slowWriter accepts each frame only just within its deadline.
 type slowWriter struct {
 	*httptest.ResponseRecorder
 	frames int
@@ -143,37 +143,37 @@ type slowWriter struct {
 
 func (w *slowWriter) Write(b []byte) (int, error) {
 	w.frames++
-	time.Sleep(httpapi.StreamWrite - time.Second)
+	time.Sleep(httpapi.StreamWriteTimeout - time.Second)
 	return len(b), nil
 }
 
-// TestStateIsNotKeptForeverForWhoTakesItSlowly: each frame alone is taken in time.
-func TestStateIsNotKeptForeverForWhoTakesItSlowly(t *testing.T) {
-	state := events.Delivery{State: stateOf(t, 40_000), ID: events.ID{Index: 914}}
+// Each individual frame is received in time, but the state as a whole is not.
+func TestEventStream_SlowStateReader_TimesOut(t *testing.T) {
+	state := events.Delivery{State: snapshotWithLocks(t, 40_000), ID: events.ID{Index: 914}}
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{ResponseRecorder: httptest.NewRecorder()}
 		begin := time.Now()
-		httpapi.New(httpapi.Config{Node: subscribed(state)}).Handler().ServeHTTP(w, formRequest("GET", "/v1/events", ""))
-		if took := time.Since(begin); took > httpapi.StateWrite+httpapi.StreamWrite || took < httpapi.StateWrite {
+		httpapi.New(httpapi.Config{Node: nodeWithDeliveries(state)}).Handler().ServeHTTP(w, formRequest("GET", "/v1/events", ""))
+		if took := time.Since(begin); took > httpapi.StateWriteTimeout+httpapi.StreamWriteTimeout || took < httpapi.StateWriteTimeout {
 			t.Errorf("cut off after %v and %d frames", took, w.frames)
 		}
 	})
 }
 
-func TestEventStreamTellsWhatHappened(t *testing.T) {
+func TestEventStream_DeliversEvents(t *testing.T) {
 	at := time.Date(2026, 11, 24, 9, 30, 0, 0, time.UTC).UnixMicro()
 	event := func(ordinal uint32, e lease.Event) events.Event {
-		e.Owner, e.Wall, e.Via, e.Lease = "web-0", at, "n1", chosen
+		e.Owner, e.Wall, e.Via, e.Lease = "web-0", at, "n1", clientLeaseID
 		return events.Event{Event: e, ID: events.ID{Index: 915, Ordinal: ordinal}}
 	}
 	d := events.Delivery{Events: []events.Event{
 		event(1, lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Token: 17,
 			Waited: 1200 * time.Millisecond}),
-		event(2, lease.Event{Kind: lease.EventForced, Space: lease.Elections, Name: "b", Token: 16, Value: "v",
-			Why: "stuck"}),
+		event(2, lease.Event{Kind: lease.EventForceReleased, Space: lease.Elections, Name: "b", Token: 16, Value: "v",
+			Message: "stuck"}),
 		event(3, lease.Event{Kind: lease.EventExpired, Space: lease.Locks, Name: "c", Token: 15,
-			Late: 30 * time.Millisecond}),
-		event(4, lease.Event{Kind: lease.EventLeft, Space: lease.Locks, Name: "a", Reason: lease.Disconnected}),
+			ExpiryDelay: 30 * time.Millisecond}),
+		event(4, lease.Event{Kind: lease.EventDequeued, Space: lease.Locks, Name: "a", Reason: lease.Disconnected}),
 	}}
 	common := func(kind, name string) string {
 		return `"kind":"` + kind + `","name":"` + name + `","owner":"web-0","token":`
@@ -185,13 +185,13 @@ func TestEventStreamTellsWhatHappened(t *testing.T) {
 		`{"event":"expired","id":"915.3",` + common("lock", "c") + `15` + tail + `,"late_ms":30}`,
 		`{"event":"left","id":"915.4",` + common("lock", "a") + `null` + tail + `,"reason":"disconnected"}`,
 	}
-	addr := serve(t, httpapi.Config{Node: subscribed(d)})
-	s := open(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	addr := serve(t, httpapi.Config{Node: nodeWithDeliveries(d)})
+	s := dialStream(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	s.want(lines...)
 	if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
 		t.Errorf("one that is too slow is closed, and not %q %v", rest, err)
 	}
-	s = open(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
+	s = dialStream(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
 	for i, line := range lines {
 		id := fmt.Sprintf("915.%d", i+1)
 		var f struct{ Event string }
@@ -202,18 +202,17 @@ func TestEventStreamTellsWhatHappened(t *testing.T) {
 	}
 }
 
-// TestEventStream_SnapshotInstalled_SendsStateAgain has a subscription deliver the state once more,
-// as it does if the sidecar does not know what happened meanwhile.
+// The subscription delivers the state a second time, as it does when the sidecar has missed events.
 func TestEventStream_SnapshotInstalled_SendsStateAgain(t *testing.T) {
 	state := func(index uint64) events.Delivery {
-		return events.Delivery{State: stateOf(t, 1), ID: events.ID{Index: index}}
+		return events.Delivery{State: snapshotWithLocks(t, 1), ID: events.ID{Index: index}}
 	}
 	granted := events.Delivery{Events: []events.Event{{
 		Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Token: 17},
 		ID:    events.ID{Index: 915, Ordinal: 1},
 	}}}
-	node := subscribed(state(914), granted, state(9000))
-	s := open(t, serve(t, httpapi.Config{Node: node}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	node := nodeWithDeliveries(state(914), granted, state(9000))
+	s := dialStream(t, serve(t, httpapi.Config{Node: node}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	for _, want := range []string{"state 914.0", "granted 915.1", "state 9000.0"} {
 		var f struct{ Event, ID string }
 		if err := json.Unmarshal([]byte(s.line()), &f); err != nil || f.Event+" "+f.ID != want {
@@ -222,7 +221,7 @@ func TestEventStream_SnapshotInstalled_SendsStateAgain(t *testing.T) {
 	}
 }
 
-func TestEventStreamGoesOnWhereItsReaderSays(t *testing.T) {
+func TestEventStream_ResumesFromRequestedPosition(t *testing.T) {
 	for _, c := range []struct {
 		target string
 		header string
@@ -231,10 +230,10 @@ func TestEventStreamGoesOnWhereItsReaderSays(t *testing.T) {
 	}{
 		{"/v1/events", "", "", events.Filter{}},
 		{"/v1/events?after=913.2", "", "913.2", events.Filter{}},
-		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", events.Filter{Space: lease.Locks, Prefix: "app."}}, // as a browser comes back
+		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", events.Filter{Space: lease.Locks, Prefix: "app."}}, // as when a browser reconnects
 		{"/v1/events?kind=election", "", "", events.Filter{Space: lease.Elections}},
 	} {
-		n := subscribed()
+		n := nodeWithDeliveries()
 		var after *events.ID
 		var filter events.Filter
 		inner := n.subscribe
@@ -246,7 +245,7 @@ func TestEventStreamGoesOnWhereItsReaderSays(t *testing.T) {
 		if c.header != "" {
 			r.Header.Set("Last-Event-ID", c.header)
 		}
-		resp := ask(t, httpapi.New(httpapi.Config{Node: n}).Handler(), r)
+		resp := doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(), r)
 		got := ""
 		if after != nil {
 			got = after.String()
@@ -258,51 +257,51 @@ func TestEventStreamGoesOnWhereItsReaderSays(t *testing.T) {
 	}
 }
 
-func TestEventStreamEndsWithItsSidecar(t *testing.T) {
+func TestEventStream_Shutdown_ClosesStream(t *testing.T) {
 	n := newFakeNode()
-	n.ending = make(chan struct{})
+	n.shutdown = make(chan struct{})
 	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
-		return fakeSub{make(chan events.Delivery)}, nil
+		return fakeSubscription{make(chan events.Delivery)}, nil
 	}
-	s := open(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	close(n.ending)
+	s := dialStream(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	close(n.shutdown)
 	if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
 		t.Errorf("%q %v", rest, err)
 	}
 }
 
-func TestHeadOfAStreamDoesNotHang(t *testing.T) {
-	n := subscribed()
+func TestEventStream_HEAD_DoesNotBlock(t *testing.T) {
+	n := nodeWithDeliveries()
 	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
-		return fakeSub{make(chan events.Delivery)}, nil
+		return fakeSubscription{make(chan events.Delivery)}, nil
 	}
-	if resp := ask(t, httpapi.New(httpapi.Config{Node: n}).Handler(),
+	if resp := doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(),
 		formRequest(http.MethodHead, "/v1/events", "")); resp.StatusCode != 200 {
 		t.Errorf("status %d", resp.StatusCode)
 	}
 }
 
-func TestHistoryShowsWhoWhenAndWhy(t *testing.T) {
+func TestHistory_ReportsOwnerTimeAndReason(t *testing.T) {
 	n := newFakeNode()
-	n.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+	n.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		past := []lease.Event{
 			{Kind: lease.EventGranted, Owner: "web-0", Token: 17, Via: "n1", Wall: time.Now().Add(-time.Hour).UnixMicro()},
-			{Kind: lease.EventForced, Owner: "web-0", Token: 17, Via: "n1", Waited: 2 * time.Second, Held: 59 * time.Second, Quiet: 4 * time.Second, Why: "stuck"},
+			{Kind: lease.EventForceReleased, Owner: "web-0", Token: 17, Via: "n1", Waited: 2 * time.Second, Held: 59 * time.Second, SinceRenewal: 4 * time.Second, Message: "stuck"},
 		}
 		if q.Kind != lease.QueryHistory || q.Space != lease.Elections || q.Name != "boss" {
 			t.Errorf("asked %+v", q)
 		}
-		return lease.Answer{Index: 913, Info: &lease.Info{Name: q.Name, Index: 912}, History: past, Notable: past[1:]},
+		return lease.QueryResult{Index: 913, Info: &lease.ResourceInfo{Name: q.Name, Index: 912}, History: past, Abnormal: past[1:]},
 			locks.ReadInfo{Index: 913}, nil
 	}
-	resp := ask(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("GET", "/v1/elections/boss/history", ""))
+	resp := doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("GET", "/v1/elections/boss/history", ""))
 	body, _ := io.ReadAll(resp.Body)
 	var first struct {
 		Events []struct {
 			Ago int64 `json:"ago_ms"`
 		}
 	}
-	// An hour ago, though cluster time has stood still since.
+	// The event was an hour ago, although cluster time has stood still since then.
 	if err := json.Unmarshal(body, &first); err != nil || len(first.Events) != 2 || first.Events[0].Ago < 3_600_000 ||
 		first.Events[0].Ago > 3_700_000 {
 		t.Errorf("%v %s", err, body)
@@ -315,25 +314,25 @@ func TestHistoryShowsWhoWhenAndWhy(t *testing.T) {
 	}
 }
 
-func TestForcedReleaseIsForAdministratorsAlone(t *testing.T) {
+func TestForceRelease_RequiresAdmin(t *testing.T) {
 	n := newFakeNode()
-	n.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
-		return locks.Outcome{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, FreeIn: 8 * time.Second}},
+	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+		return locks.TimedResult{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, FreeIn: 8 * time.Second}},
 			nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})
 	const body = "reason=stuck&immediate=true"
 	for _, path := range []string{"/v1/locks/a/holders/17", "/v1/elections/a/holders/17"} {
-		if resp := ask(t, api.Handler(), formRequest("DELETE", path, body)); resp.StatusCode != 403 || n.proposed() != 0 {
+		if resp := doRequest(t, api.Handler(), formRequest("DELETE", path, body)); resp.StatusCode != 403 || n.proposed() != 0 {
 			t.Errorf("%s at the front door: status %d", path, resp.StatusCode)
 		}
-		resp := ask(t, api.AdminHandler(), formRequest("DELETE", path, body))
+		resp := doRequest(t, api.AdminHandler(), formRequest("DELETE", path, body))
 		got, _ := io.ReadAll(resp.Body)
 		if resp.StatusCode != 200 ||
 			string(got) != `{"name":"a","state":"forced","owner":"web-0","token":17,"free_in_ms":8000}`+"\n" {
 			t.Errorf("%s: status %d %s", path, resp.StatusCode, got)
 		}
-		if c := n.last(t); c.Op != lease.OpForceRelease || c.Name != "a" || c.Token != 17 || c.Why != "stuck" ||
+		if c := n.lastCommand(t); c.Op != lease.OpForceRelease || c.Name != "a" || c.Token != 17 || c.Message != "stuck" ||
 			!c.Immediate || c.Lease != "" {
 			t.Errorf("%s: %+v", path, c)
 		}
@@ -341,31 +340,31 @@ func TestForcedReleaseIsForAdministratorsAlone(t *testing.T) {
 		n.commands = nil
 		n.mu.Unlock()
 	}
-	// An administrator is a caller like any other, for the rest.
-	resp := ask(t, api.AdminHandler(), formRequest("DELETE", "/v1/locks/a/holders/17", ""))
+	// In all other respects, an administrator is an ordinary caller.
+	resp := doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/locks/a/holders/17", ""))
 	if got, _ := io.ReadAll(resp.Body); resp.StatusCode != 400 || !strings.Contains(string(got), `"param":"reason"`) {
 		t.Errorf("without a reason: status %d %s", resp.StatusCode, got)
 	}
 	whatever := formRequest("DELETE", "/v1/locks/a/holders/17", body)
 	whatever.Host = "x"
-	if resp := ask(t, api.AdminHandler(), whatever); resp.StatusCode != 200 {
+	if resp := doRequest(t, api.AdminHandler(), whatever); resp.StatusCode != 200 {
 		t.Errorf("with any host, as behind a socket: status %d", resp.StatusCode)
 	}
 	evil := formRequest("DELETE", "/v1/locks/a/holders/17", body)
 	evil.Header.Set("Origin", "http://evil.example")
-	if resp := ask(t, api.AdminHandler(), evil); resp.StatusCode != 403 {
+	if resp := doRequest(t, api.AdminHandler(), evil); resp.StatusCode != 403 {
 		t.Errorf("from an evil page: status %d", resp.StatusCode)
 	}
 }
 
-func TestLeaderHealthAsksNobody(t *testing.T) {
+func TestLeaderHealth_UsesOnlyLocalState(t *testing.T) {
 	n := newFakeNode()
 	n.leads = "boss"
 	api := httpapi.New(httpapi.Config{Node: n})
 	for name, h := range map[string]http.Handler{"API": api.Handler(), "ops": api.OpsHandler()} {
 		for path, want := range map[string]int{"/health/leader/boss": 200, "/health/leader/other": 503} {
 			for _, method := range []string{http.MethodGet, http.MethodHead} {
-				if resp := ask(t, h, formRequest(method, path, "")); resp.StatusCode != want {
+				if resp := doRequest(t, h, formRequest(method, path, "")); resp.StatusCode != want {
 					t.Errorf("%s: %s %s is %d", name, method, path, resp.StatusCode)
 				}
 			}
@@ -373,18 +372,18 @@ func TestLeaderHealthAsksNobody(t *testing.T) {
 	}
 }
 
-func TestLongPollsSayHowLongAndSinceWhen(t *testing.T) {
+func TestBlockingQuery_PassesWaitAndIndex(t *testing.T) {
 	n := newFakeNode()
 	h := httpapi.New(httpapi.Config{Node: n}).Handler()
 	for _, path := range []string{"/v1/locks/a", "/v1/elections/a"} {
 		n.after, n.waited = 0, 0
-		if resp := ask(t, h, formRequest("GET", path+"?index=912&wait=30s", "")); resp.StatusCode != 200 || n.after != 912 ||
+		if resp := doRequest(t, h, formRequest("GET", path+"?index=912&wait=30s", "")); resp.StatusCode != 200 || n.after != 912 ||
 			n.waited != 30*time.Second {
 			t.Errorf("%s: status %d, after %d, for %v", path, resp.StatusCode, n.after, n.waited)
 		}
 	}
 	n.waited = 0
-	if resp := ask(t, h, formRequest("PUT", "/v1/elections/a", "wait=5s&lease="+chosen)); resp.StatusCode != 200 ||
+	if resp := doRequest(t, h, formRequest("PUT", "/v1/elections/a", "wait=5s&lease="+clientLeaseID)); resp.StatusCode != 200 ||
 		n.waited != 5*time.Second {
 		t.Errorf("a renewal: status %d, for %v", resp.StatusCode, n.waited)
 	}

@@ -7,10 +7,10 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// Since lets tests add parameters and calls of a later feature level.
-var Since = since
+// RequiredLevel lets tests add parameters and operations of a higher feature level.
+var RequiredLevel = requiredLevel
 
-// Routes has one entry for each call.
+// Routes exposes the route table to tests.
 var Routes = routes
 
 var codeOf = regexp.MustCompile(`(?m)^\t\w+ +(?:lease\.)?Code += "(\w+)"`)
@@ -27,7 +27,7 @@ func CodesIn(file string) (codes []lease.Code) {
 	return codes
 }
 
-// The files with the codes of the state machine, and of replication.
+// The files that declare the error codes of the state machine and of replication.
 const (
 	LeaseCodes   = "../lease/types.go"
 	ReplicaCodes = "../raftnode/internal/replica/errors.go"

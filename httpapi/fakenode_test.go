@@ -20,31 +20,31 @@ import (
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
-// fakeNode answers what a test tells it to. Left alone it grants everything.
+// fakeNode responds as the test configures it to. By default it grants every request.
 type fakeNode struct {
-	resumed atomic.Int32 // commands that resume holds
+	resumed atomic.Int32 // number of commands that resumed holds
 
-	do      func(context.Context, lease.Command) (locks.Outcome, error)
-	acquire func(context.Context, lease.Command, time.Duration) (locks.Outcome, error)
-	until   func(ctx context.Context, over <-chan struct{}) (locks.Outcome, error) // AcquireUntil; nil: acquire
-	query   func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error)
-	confirm func(context.Context) error
-	status  raftnode.Status
-	remove  func(ctx context.Context, id string) error
-	least   time.Duration // MinTTL
+	do           func(context.Context, lease.Command) (locks.TimedResult, error)
+	acquire      func(context.Context, lease.Command, time.Duration) (locks.TimedResult, error)
+	acquireUntil func(ctx context.Context, over <-chan struct{}) (locks.TimedResult, error) // if nil, acquire is used
+	query        func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error)
+	confirm      func(context.Context) error
+	status       raftnode.Status
+	remove       func(ctx context.Context, id string) error
+	minTTL       time.Duration // returned by MinTTL
 
-	hold      func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.Outcome, error)
+	hold      func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error)
 	subscribe func(context.Context, *events.ID, events.Filter) (events.Subscription, error)
-	members   []string // that send events to this agent
+	members   []string // members that send events to this proxy
 	dial      func(ctx context.Context, member string) (net.Conn, error)
-	keeps     []locks.Keeping
+	clients   []locks.ActiveClient
 	losses    []locks.Loss
 	leads     string        // the election that a candidate of this sidecar leads
-	ending    chan struct{} // nil: never
-	after     uint64        // of the last QueryChange
-	waited    time.Duration // of the last call that may wait
+	shutdown  chan struct{} // nil if the node never shuts down
+	after     uint64        // index passed to the last BlockingQuery
+	waited    time.Duration // wait passed to the last blocking call
 
-	withdrawn chan lease.Command // by Withdraw
+	withdrawn chan lease.Command // commands passed to Withdraw
 
 	mu       sync.Mutex
 	commands []lease.Command
@@ -53,18 +53,18 @@ type fakeNode struct {
 var _ httpapi.Node = (*fakeNode)(nil)
 
 func newFakeNode() *fakeNode {
-	n1 := raftnode.Member{Healthy: true, Sidecar: raftnode.Sidecar{ID: "id-1", Name: "n1", Address: "127.0.0.1:5626",
+	n1 := raftnode.Member{Healthy: true, Node: raftnode.Sidecar{ID: "id-1", Name: "n1", Address: "127.0.0.1:5626",
 		Role: raftnode.Voter, Zone: "a", Release: "1.0.0"}}
-	n2 := raftnode.Member{Sidecar: raftnode.Sidecar{ID: "id-2", Name: "n2", Role: raftnode.Voter}, LastContact: -1}
+	n2 := raftnode.Member{Node: raftnode.Sidecar{ID: "id-2", Name: "n2", Role: raftnode.Voter}, LastContact: -1}
 	return &fakeNode{withdrawn: make(chan lease.Command, 16), status: raftnode.Status{
 		ID: "id-1", Name: "n1", Role: raftnode.Voter, ClusterID: "c-1", Members: []raftnode.Member{n1, n2}, Leader: &n1,
 		IsRaftLeader: true,
 		Term:         3, CommitIndex: 913, AppliedIndex: 912, HealthyVoters: 1, FailureTolerance: 0, Level: lease.NewestLevel(), Ready: true,
-		Health: raftnode.Health{State: raftnode.AtRisk, Says: "at risk", Grants: true, Causes: []string{"n2 is away"}},
+		Health: raftnode.Health{State: raftnode.Degraded, Message: "at risk", Available: true, Causes: []string{"n2 is away"}},
 	}}
 }
 
-func (n *fakeNode) EventMembers() []string { return n.members }
+func (n *fakeNode) EventSources() []string { return n.members }
 
 func (n *fakeNode) DialEvents(ctx context.Context, member string) (net.Conn, error) {
 	return n.dial(ctx, member)
@@ -76,7 +76,7 @@ func (n *fakeNode) record(c lease.Command) {
 	n.commands = append(n.commands, c)
 }
 
-func (n *fakeNode) last(t *testing.T) lease.Command {
+func (n *fakeNode) lastCommand(t *testing.T) lease.Command {
 	t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -92,15 +92,15 @@ func (n *fakeNode) proposed() int {
 	return len(n.commands)
 }
 
-func (n *fakeNode) Do(ctx context.Context, c lease.Command) (locks.Outcome, error) {
+func (n *fakeNode) Do(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
 	n.record(c)
 	if n.do != nil {
 		return n.do(ctx, c)
 	}
-	return granted(c), nil
+	return grantedResult(c), nil
 }
 
-func (n *fakeNode) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome, error) {
+func (n *fakeNode) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
 	n.record(c)
 	switch {
 	case n.acquire != nil:
@@ -108,26 +108,26 @@ func (n *fakeNode) Acquire(ctx context.Context, c lease.Command, wait time.Durat
 	case n.do != nil:
 		return n.do(ctx, c)
 	}
-	return granted(c), nil
+	return grantedResult(c), nil
 }
 
 func (n *fakeNode) AcquireUntil(ctx context.Context, c lease.Command, wait time.Duration,
-	over <-chan struct{}) (locks.Outcome, error) {
-	if n.until != nil {
+	over <-chan struct{}) (locks.TimedResult, error) {
+	if n.acquireUntil != nil {
 		n.record(c)
-		return n.until(ctx, over)
+		return n.acquireUntil(ctx, over)
 	}
 	return n.Acquire(ctx, c, wait)
 }
 
-func (n *fakeNode) Start(ctx context.Context, c lease.Command, done func(locks.Outcome, error)) {
+func (n *fakeNode) Start(ctx context.Context, c lease.Command, done func(locks.TimedResult, error)) {
 	go func() { done(n.Acquire(ctx, c, 0)) }()
 }
 
 func (n *fakeNode) Withdraw(c lease.Command) { n.withdrawn <- c }
 
 func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-	done func(locks.Hold, locks.Outcome, error)) {
+	done func(locks.Hold, locks.TimedResult, error)) {
 	go func() {
 		h, out, err := n.Hold(ctx, c, wait)
 		if fake, ok := h.(*fakeHold); ok {
@@ -142,22 +142,22 @@ func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Dur
 }
 
 func (n *fakeNode) Resume(ctx context.Context, list []lease.Command, changed func(int),
-	done func(int, locks.Hold, locks.Outcome, error)) {
+	done func(int, locks.Hold, locks.TimedResult, error)) {
 	n.resumed.Add(1)
 	for i, c := range list {
-		n.StartHold(ctx, c, 0, func() { changed(i) }, func(h locks.Hold, out locks.Outcome, err error) { done(i, h, out, err) })
+		n.StartHold(ctx, c, 0, func() { changed(i) }, func(h locks.Hold, out locks.TimedResult, err error) { done(i, h, out, err) })
 	}
 }
 
-func (n *fakeNode) Query(ctx context.Context, q lease.Query, c locks.Consistency) (lease.Answer, locks.ReadInfo,
+func (n *fakeNode) Query(ctx context.Context, q lease.Query, c locks.Consistency) (lease.QueryResult, locks.ReadInfo,
 	error) {
 	if n.query != nil {
 		return n.query(ctx, q, c)
 	}
-	a := lease.Answer{Index: 913}
+	a := lease.QueryResult{Index: 913}
 	switch q.Kind {
-	case lease.QueryName:
-		a.Info = &lease.Info{Space: q.Space, Name: q.Name}
+	case lease.QueryResource:
+		a.Info = &lease.ResourceInfo{Space: q.Space, Name: q.Name}
 		if q.Token != 0 {
 			a.Info.Holders = []lease.Holder{{Owner: "web-0", Token: q.Token}}
 		}
@@ -167,19 +167,19 @@ func (n *fakeNode) Query(ctx context.Context, q lease.Query, c locks.Consistency
 	return a, locks.ReadInfo{Index: 913, Staleness: 7 * time.Millisecond}, nil
 }
 
-func (n *fakeNode) QueryChange(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
-	wait time.Duration) (lease.Answer, locks.ReadInfo, error) {
+func (n *fakeNode) BlockingQuery(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
+	wait time.Duration) (lease.QueryResult, locks.ReadInfo, error) {
 	n.after, n.waited = after, wait
 	return n.Query(ctx, q, c)
 }
 
-func (n *fakeNode) RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.Outcome,
+func (n *fakeNode) RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult,
 	error) {
 	n.waited = wait
 	return n.Do(ctx, c)
 }
 
-func (n *fakeNode) Hold(ctx context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.Outcome,
+func (n *fakeNode) Hold(ctx context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult,
 	error) {
 	n.record(c)
 	n.mu.Lock()
@@ -188,7 +188,7 @@ func (n *fakeNode) Hold(ctx context.Context, c lease.Command, wait time.Duration
 	if n.hold != nil {
 		return n.hold(ctx, c, wait)
 	}
-	return nil, locks.Outcome{Result: lease.Result{Code: lease.LockHeld, Index: 913}}, nil
+	return nil, locks.TimedResult{Result: lease.Result{Code: lease.LockHeld, Index: 913}}, nil
 }
 
 func (n *fakeNode) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription,
@@ -199,17 +199,17 @@ func (n *fakeNode) Subscribe(ctx context.Context, after *events.ID, f events.Fil
 	return n.subscribe(ctx, after, f)
 }
 
-func (n *fakeNode) Leads(election string) (lease.Token, time.Duration, bool) {
+func (n *fakeNode) IsLeader(election string) (lease.Token, time.Duration, bool) {
 	if election != n.leads {
 		return 0, 0, false
 	}
 	return 1763846400000042, 14960 * time.Millisecond, true
 }
 
-func (n *fakeNode) Keeps() []locks.Keeping { return n.keeps }
-func (n *fakeNode) Losses() []locks.Loss   { return n.losses }
+func (n *fakeNode) ActiveClients() []locks.ActiveClient { return n.clients }
+func (n *fakeNode) Losses() []locks.Loss                { return n.losses }
 
-func (n *fakeNode) Ending() <-chan struct{} { return n.ending }
+func (n *fakeNode) ShutdownCh() <-chan struct{} { return n.shutdown }
 
 func (n *fakeNode) Status() raftnode.Status { return n.status }
 
@@ -217,7 +217,7 @@ func (n *fakeNode) Index() uint64 { return n.status.AppliedIndex }
 
 func (n *fakeNode) Draining() bool { return n.status.Draining }
 
-func (n *fakeNode) MinTTL() time.Duration { return n.least }
+func (n *fakeNode) MinTTL() time.Duration { return n.minTTL }
 
 func (n *fakeNode) RemoveMember(ctx context.Context, id string) error {
 	if n.remove != nil {
@@ -235,26 +235,26 @@ func (n *fakeNode) Confirm(ctx context.Context) error {
 	return nil
 }
 
-// granted is the outcome of a command that did what it was for.
-func granted(c lease.Command) locks.Outcome {
+// grantedResult returns the result of a successful command.
+func grantedResult(c lease.Command) locks.TimedResult {
 	r := lease.Result{Index: 913, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL, Limit: c.Limit, Value: c.Value,
 		Metadata: c.Metadata}
 	switch c.Op {
 	case lease.OpAcquire:
-		r.Created, r.Standing, r.Token = true, lease.Holding, 1763846400000042
+		r.Created, r.State, r.Token = true, lease.Holding, 1763846400000042
 	case lease.OpRenew:
-		r.Standing, r.Token, r.Owner, r.TTL, r.Limit = lease.Holding, 1763846400000042, "web-0", 15*time.Second, 1
+		r.State, r.Token, r.Owner, r.TTL, r.Limit = lease.Holding, 1763846400000042, "web-0", 15*time.Second, 1
 	case lease.OpCreateLease:
 		r.Created = true
 	case lease.OpRenewLease:
 		r.Owner, r.TTL = "web-0", 15*time.Second
 	}
-	return locks.Outcome{Result: r, ValidFor: r.TTL - 40*time.Millisecond}
+	return locks.TimedResult{Result: r, ValidFor: r.TTL - 40*time.Millisecond}
 }
 
 var checker = sync.OnceValues(func() (*openapicheck.Checker, error) { return openapicheck.New(api.OpenAPI()) })
 
-func check(t testing.TB) *openapicheck.Checker {
+func openAPIChecker(t testing.TB) *openapicheck.Checker {
 	t.Helper()
 	c, err := checker()
 	if err != nil {
@@ -282,9 +282,8 @@ func serveHandler(t testing.TB, h http.Handler, limit *admission.ConnLimit) stri
 	return l.Addr().String()
 }
 
-// ask sends one request to a handler without a network and holds the answer against the
-// description.
-func ask(t testing.TB, h http.Handler, r *http.Request) *http.Response {
+// doRequest sends one request directly to a handler and validates the response against openapi.yaml.
+func doRequest(t testing.TB, h http.Handler, r *http.Request) *http.Response {
 	t.Helper()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
@@ -292,18 +291,18 @@ func ask(t testing.TB, h http.Handler, r *http.Request) *http.Response {
 	if r.Method == http.MethodHead {
 		resp.Body = http.NoBody // as net/http does; the recorder does not
 	}
-	check(t).Validate(t, r, resp)
+	openAPIChecker(t).Validate(t, r, resp)
 	return resp
 }
 
-// quietNode keeps no record, for measuring.
-type quietNode struct{ *fakeNode }
+// benchNode is a fakeNode that records nothing, for use in measurements.
+type benchNode struct{ *fakeNode }
 
-func (n *quietNode) Do(_ context.Context, c lease.Command) (locks.Outcome, error) {
-	return granted(c), nil
+func (n *benchNode) Do(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+	return grantedResult(c), nil
 }
 
-func (n *quietNode) AcquireUntil(_ context.Context, c lease.Command, _ time.Duration,
-	_ <-chan struct{}) (locks.Outcome, error) {
-	return granted(c), nil
+func (n *benchNode) AcquireUntil(_ context.Context, c lease.Command, _ time.Duration,
+	_ <-chan struct{}) (locks.TimedResult, error) {
+	return grantedResult(c), nil
 }

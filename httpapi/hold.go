@@ -16,89 +16,89 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// hold sends a stream for as long as the client keeps the connection open. Only a close by the
-// client releases the place. A client that has closed only its sending side still reads, so the
-// stream first sends lost.
-func (k *kind) hold(q *call) *problem {
-	c := k.acquisition(q)
-	wait := q.holdWait()
-	q.v.wait = 0 // the timeouts below do not include the wait in the queue
-	slot, ok := k.openStream(q)
+// hold serves a hold stream for as long as the client keeps the connection open. Only a close by the client releases
+// the claim. A client that has closed only its sending side may still be reading, so the stream sends a "lost" event
+// first.
+func (k *resourceKind) hold(req *request) *problem {
+	c := k.acquireCommand(req)
+	wait := req.holdWait()
+	req.params.wait = 0 // the timeouts below do not include the wait in the queue
+	slot, ok := k.acquireStreamSlot(req)
 	if !ok {
 		return &problem{code: api.SidecarFull}
 	}
 	defer slot.Release()
-	arrived := q.api.clock.Boot()
-	ctx, cancel := q.context()
+	arrived := req.api.clock.Boot()
+	ctx, cancel := req.context()
 	defer cancel()
-	if p := q.permit(&c); p != nil {
+	if p := req.authorizeCommand(&c); p != nil {
 		return p
 	}
-	place, out, err := q.api.node.Hold(ctx, c, wait)
-	hold, p := q.beginHold(place, &out, err)
+	handle, out, err := req.api.node.Hold(ctx, c, wait)
+	hold, p := req.newClientHold(handle, &out, err)
 	if p != nil {
 		return p
 	}
-	h := holdStream{clientHold: hold, kind: k, lease: out.Lease, arrived: arrived, every: min(out.TTL/3, HoldAliveEvery)}
-	why := holdDetached // after a panic, the client may still rely on the hold
-	defer func() { h.end(why) }()
-	if h.gone() {
-		why = q.connectionEnd()
+	h := holdStream{clientHold: hold, kind: k, lease: out.Lease, arrivedAt: arrived, keepAliveInterval: min(out.TTL/3, HoldKeepAliveInterval)}
+	reason := holdDetached // after a panic, the client may still rely on the hold
+	defer func() { h.finish(reason) }()
+	if h.isClientGone() {
+		reason = req.connCloseReason()
 		return &problem{code: clientGone}
 	}
-	h.connected, h.stream = true, q.stream(out.Index)
-	if why = h.follow(); h.ending(why).Release {
+	h.connected, h.stream = true, req.openStream(out.Index)
+	if reason = h.run(); h.closeOptions(reason).Release {
 		_ = h.send(&api.HoldEvent{Event: "lost", Reason: lease.Disconnected.String()})
 	}
 	return nil
 }
 
-// openStream takes a slot for the stream of a hold. A client that has lost its stream must resume before its
-// lease expires, so it may use the reserved slots.
-func (k *kind) openStream(q *call) (admission.Ticket, bool) {
-	slot, ok := q.api.limits.Streams.Acquire(q.caller)
-	if ok || !q.v.given.has(pLease) || !k.isHeld(q) {
+// acquireStreamSlot acquires a slot for a hold stream. A client that has lost its stream must resume before its lease
+// expires, so it may use the reserved slots.
+func (k *resourceKind) acquireStreamSlot(req *request) (admission.Ticket, bool) {
+	slot, ok := req.api.limits.Streams.Acquire(req.caller)
+	if ok || !req.params.given.has(pLease) || !k.isHeld(req) {
 		return slot, ok
 	}
-	return q.api.limits.Streams.AcquireReserved(q.caller)
+	return req.api.limits.Streams.AcquireReserved(req.caller)
 }
 
-// isHeld reports whether the lease of the request holds the name now.
-func (k *kind) isHeld(q *call) bool {
-	ctx, cancel := q.context()
+// isHeld reports whether the request's lease currently holds the resource.
+func (k *resourceKind) isHeld(req *request) bool {
+	ctx, cancel := req.context()
 	defer cancel()
-	a, _, err := q.api.node.Query(ctx, lease.Query{Kind: lease.QueryLease, Lease: q.v.lease}, locks.Linearizable)
-	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Places, func(p lease.Place) bool {
-		return p.Space == k.space && p.Name == q.name && p.Standing == lease.Holding
+	a, _, err := req.api.node.Query(ctx, lease.Query{Kind: lease.QueryLease, Lease: req.params.lease}, locks.Linearizable)
+	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Claims, func(p lease.Claim) bool {
+		return p.Space == k.space && p.Name == req.name && p.State == lease.Holding
 	})
 }
 
 // holdStream encodes a hold as a stream of frames.
 type holdStream struct {
 	*clientHold
-	kind   *kind
-	stream *stream
-	lease  lease.ID
-	every  time.Duration // maximum time between two frames
+	kind              *resourceKind
+	stream            *responseStream
+	lease             lease.ID
+	keepAliveInterval time.Duration // maximum time between two frames
 
-	arrived time.Duration // arrival of the request by the boot clock
-	at      time.Duration // time from then to the state that is being sent
+	arrivedAt time.Duration // when the request arrived, by the boot clock
+	elapsed   time.Duration // time from arrivedAt until the current state was read
 
-	lastFrame time.Time
-	saidUntil time.Time // end of the validity that was sent last
+	lastFrame        time.Time
+	reportedDeadline time.Time // when the most recently sent validity runs out
 }
 
-func (h *holdStream) gone() bool {
-	return h.q.r.Context().Err() != nil || connectionOver(h.q.r.Context())
+func (h *holdStream) isClientGone() bool {
+	return h.req.httpReq.Context().Err() != nil || isConnClosed(h.req.httpReq.Context())
 }
 
-// mayReturn reports whether the client of a call that waits may repeat it with the same lease after the
-// end of its connection. A load balancer may have closed that. The place in the queue then stays as
-// after a crash of this sidecar: until the lease expires.
-func (q *call) mayReturn() bool { return q.v.given.has(pLease) && !near(q.r) }
+// mayRetry reports whether the client of a blocking request might retry with the same lease after its connection is
+// closed, since a load balancer may have closed it. In that case the claim stays in the queue until the lease
+// expires, as it would after a crash of this sidecar.
+func (req *request) mayRetry() bool { return req.params.given.has(pLease) && !isLocal(req.httpReq) }
 
-// forwarded reports whether the request came through a proxy, according to its headers.
-func forwarded(r *http.Request) bool {
+// isForwarded reports whether the request's headers show that it came through an HTTP proxy.
+func isForwarded(r *http.Request) bool {
 	for _, name := range [...]string{"Via", "Forwarded", "X-Forwarded-For"} {
 		if len(r.Header[name]) > 0 {
 			return true
@@ -107,11 +107,10 @@ func forwarded(r *http.Request) bool {
 	return false
 }
 
-// near reports whether the client is on this host. An earlier close is then visible at once. A
-// close by a remote client may still be in transit, so an open connection proves nothing, and
-// neither does a reset.
-func near(r *http.Request) bool {
-	if forwarded(r) {
+// isLocal reports whether the client is on this host, in which case an earlier close is visible immediately. A remote
+// client's close may still be in transit, so an open connection proves nothing, and neither does a reset.
+func isLocal(r *http.Request) bool {
+	if isForwarded(r) {
 		return false
 	}
 	if addr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && addr.Network() == "unix" {
@@ -121,145 +120,145 @@ func near(r *http.Request) bool {
 	return err == nil && addr.Addr().Unmap().IsLoopback()
 }
 
-// follow sends frames until the hold or the connection ends. It returns why.
-func (h *holdStream) follow() holdEnd {
+// run sends frames until the hold is lost or the connection is closed, and returns the reason.
+func (h *holdStream) run() holdCloseReason {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		// Read the clock before State, so that a pause in between does not extend the validity that
-		// is sent.
-		h.at = h.q.api.clock.Boot() - h.arrived
-		now := h.State()
-		if now.Closing {
+		// Read the clock before the state, so that a pause in between cannot extend the reported validity.
+		h.elapsed = h.req.api.clock.Boot() - h.arrivedAt
+		state := h.State()
+		if state.Closing {
 			return holdDetached
 		}
-		if now.Standing == lease.Holding && !h.told && h.gone() {
-			return h.q.connectionEnd() // the client was never told of the grant
+		if state.ClaimState == lease.Holding && !h.notified && h.isClientGone() {
+			return h.req.connCloseReason() // the client was never notified of the grant
 		}
-		if event := h.next(&now); event != nil {
+		if event := h.nextFrame(&state); event != nil {
 			h.lastFrame = time.Now()
-			h.saidUntil = h.lastFrame.Add(now.ValidFor)
+			h.reportedDeadline = h.lastFrame.Add(state.ValidFor)
 			if h.send(event) != nil {
-				return h.q.connectionEnd()
+				return h.req.connCloseReason()
 			}
 		}
-		if now.Lost != "" {
+		if state.Lost != "" {
 			return holdDetached
 		}
-		timer.Reset(h.quiet(&now))
+		timer.Reset(h.untilNextFrame(&state))
 		select {
 		case <-h.Changed():
 		case <-timer.C:
-		case <-h.q.key.Life.Done():
-			return holdDetached // as in a drain: what its client holds lives out its TTL, and may be resumed with another key
-		case <-h.q.r.Context().Done():
-			return h.q.connectionEnd()
+		case <-h.req.key.Context.Done():
+			return holdDetached // as in a drain, the lock lasts until its TTL expires and can be resumed with another key
+		case <-h.req.httpReq.Context().Done():
+			return h.req.connCloseReason()
 		}
 	}
 }
 
 func (h *holdStream) send(event *api.HoldEvent) error {
-	h.stream.frame(event.Event, "", event)
+	h.stream.encodeFrame(event.Event, "", event)
 	return h.stream.send()
 }
 
-// next returns the next frame, or nil if none is due.
+// nextFrame returns the next frame, or nil if none is due.
 //
-// Besides transitions, it repeats the state at least every h.every, and reports a successful renewal at once.
-// Otherwise a client with a short TTL would soon have to stop, because it only knows the previous deadline.
-func (h *holdStream) next(now *locks.HoldState) *api.HoldEvent {
-	switch h.advance(now) {
+// In addition to transitions, it repeats the state at least every keepAliveInterval and reports a successful renewal
+// immediately. Otherwise a client with a short TTL would soon have to stop, because it would know only the previous
+// deadline.
+func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
+	switch h.advance(state) {
 	case holdLost:
-		return &api.HoldEvent{Event: "lost", Reason: string(now.Lost), Why: now.Why}
+		return &api.HoldEvent{Event: "lost", Reason: string(state.Lost), Why: state.Message}
 	case holdGranted:
-		return h.valid(now, &api.HoldEvent{
-			Event: h.kind.holding, Lease: string(h.lease), Token: uint64(now.Token), TTL: millis(now.TTL),
+		return h.withValidity(state, &api.HoldEvent{
+			Event: h.kind.holding, Lease: string(h.lease), Token: uint64(state.Token), TTL: millis(state.TTL),
 		})
 	case holdUnchanged:
-		renewed := h.told && now.ValidFor > time.Until(h.saidUntil)+h.every/2
-		if !renewed && time.Since(h.lastFrame) < h.every {
+		renewed := h.notified && state.ValidFor > time.Until(h.reportedDeadline)+h.keepAliveInterval/2
+		if !renewed && time.Since(h.lastFrame) < h.keepAliveInterval {
 			return nil
 		}
 	}
 	switch {
-	case now.Standing == lease.Waiting:
-		return &api.HoldEvent{Event: h.kind.waiting, Position: now.Position, Lease: string(h.lease)}
+	case state.ClaimState == lease.Waiting:
+		return &api.HoldEvent{Event: h.kind.waiting, Position: state.Position, Lease: string(h.lease)}
 	case h.inJeopardy:
-		return h.valid(now, &api.HoldEvent{Event: "jeopardy", Reason: string(notRenewed(now.Doubt))})
+		return h.withValidity(state, &api.HoldEvent{Event: "jeopardy", Reason: string(jeopardyReason(state.RenewErr))})
 	}
-	return h.valid(now, &api.HoldEvent{Event: "alive"})
+	return h.withValidity(state, &api.HoldEvent{Event: "alive"})
 }
 
-// notRenewed returns why a hold in jeopardy was not renewed. last is the error code of its last
-// renewal, or OK if there was no answer yet.
-func notRenewed(last lease.Code) lease.Code { return cmp.Or(last, raftnode.NoQuorum) }
+// jeopardyReason returns why a hold in jeopardy was not renewed. last is the error code of the last renewal, or OK if
+// that renewal has had no response yet.
+func jeopardyReason(last lease.Code) lease.Code { return cmp.Or(last, raftnode.NoQuorum) }
 
-// valid sets the validity of the hold, and at_ms, the time after the request from which it counts.
-// The client adds both to the time at which it sent the request. A line that is delayed or read
-// late therefore does not extend the validity.
-func (h *holdStream) valid(now *locks.HoldState, l *api.HoldEvent) *api.HoldEvent {
-	l.At, l.ValidFor = new(millis(h.at)), new(millis(now.ValidFor))
+// withValidity sets the hold's validity and at_ms, the offset from the request's arrival at which the validity
+// starts. The client adds both to the time at which it sent the request, so a frame that is delayed or read late
+// cannot extend the validity.
+func (h *holdStream) withValidity(state *locks.HoldState, l *api.HoldEvent) *api.HoldEvent {
+	l.At, l.ValidFor = new(millis(h.elapsed)), new(millis(state.ValidFor))
 	return l
 }
 
-// quiet returns the time until the next frame is due, unless something changes.
-func (h *holdStream) quiet(now *locks.HoldState) time.Duration {
-	d := h.every - time.Since(h.lastFrame)
-	if now.Standing == lease.Holding {
-		d = min(d, untilNextTransition(now))
+// untilNextFrame returns the time until the next frame is due if nothing changes.
+func (h *holdStream) untilNextFrame(state *locks.HoldState) time.Duration {
+	d := h.keepAliveInterval - time.Since(h.lastFrame)
+	if state.ClaimState == lease.Holding {
+		d = min(d, untilNextTransition(state))
 	}
 	return max(d, 0)
 }
 
-// listClients returns the clients for which this sidecar keeps something. It does not ask the group,
-// so it also works during an outage, when it is needed most. Those in jeopardy come first. Those
-// beyond the size of the page are only counted.
+// listClients lists the clients that hold or wait for a resource through this sidecar. It does not contact the
+// cluster, so it also works during an outage, when it is needed most. Clients in jeopardy come first, and those
+// beyond the page size are only counted.
 //
-// The recent losses follow. Only this sidecar knows of a hold that ended while the group was
-// unavailable.
-func listClients(q *call) *problem {
-	if _, p := q.spans(q.v.prefix); p != nil {
+// The response also lists recent losses, because only this sidecar knows about a hold that was lost while the cluster
+// was unavailable.
+func listClients(req *request) *problem {
+	if _, p := req.visibleRanges(req.params.prefix); p != nil {
 		return p
 	}
-	var urgent, calm []locks.Keeping
-	for _, k := range q.api.node.Keeps() {
+	var inJeopardy, healthy []locks.ActiveClient
+	for _, k := range req.api.node.ActiveClients() {
 		switch {
-		case !strings.HasPrefix(k.Name, q.v.prefix) || !q.key.Reaches(k.Name):
-		case k.Jeopardy():
-			urgent = append(urgent, k)
+		case !strings.HasPrefix(k.Name, req.params.prefix) || !req.key.AllowsName(k.Name):
+		case k.InJeopardy():
+			inJeopardy = append(inJeopardy, k)
 		default:
-			calm = append(calm, k)
+			healthy = append(healthy, k)
 		}
 	}
-	all := append(urgent, calm...)
-	shown := min(cmp.Or(q.v.page, lease.DefaultListLimit), len(all))
-	list := &api.ClientList{Clients: convert(all[:shown], keeping), Total: len(all), InJeopardy: len(urgent)}
-	for _, l := range q.api.node.Losses() {
-		if strings.HasPrefix(l.Name, q.v.prefix) && q.key.Reaches(l.Name) {
-			list.Lost = append(list.Lost, loss(&l))
+	clients := append(inJeopardy, healthy...)
+	n := min(cmp.Or(req.params.pageSize, lease.DefaultListLimit), len(clients))
+	list := &api.ClientList{Clients: mapSlice(clients[:n], toConnectedClient), Total: len(clients), InJeopardy: len(inJeopardy)}
+	for _, l := range req.api.node.Losses() {
+		if strings.HasPrefix(l.Name, req.params.prefix) && req.key.AllowsName(l.Name) {
+			list.Lost = append(list.Lost, toLoss(&l))
 		}
 	}
-	return q.reply(list)
+	return req.reply(list)
 }
 
-func keeping(k *locks.Keeping) api.ConnectedClient {
-	kind := kindOf(k.Space)
+func toConnectedClient(k *locks.ActiveClient) api.ConnectedClient {
+	kind := kindOf(k.Kind)
 	out := api.ConnectedClient{
-		Kind: kind.name, Name: k.Name, Owner: k.Owner, State: kind.waiting, Stream: !k.Request, Position: k.Position,
-		Token: orNull(uint64(k.Token)), TTL: millis(k.TTL), Jeopardy: k.Jeopardy(), Reason: orNull(string(k.Doubt)),
+		Kind: kind.name, Name: k.Name, Owner: k.Owner, State: kind.waiting, Stream: !k.IsRequest, Position: k.Position,
+		Token: orNull(uint64(k.Token)), TTL: millis(k.TTL), Jeopardy: k.InJeopardy(), Reason: orNull(string(k.RenewErr)),
 	}
-	if k.Jeopardy() {
-		out.Reason = new(string(notRenewed(k.Doubt)))
+	if k.InJeopardy() {
+		out.Reason = new(string(jeopardyReason(k.RenewErr)))
 	}
-	if k.Standing == lease.Holding {
+	if k.ClaimState == lease.Holding {
 		out.State, out.ValidFor = kind.holding, new(millis(k.ValidFor))
 	}
 	return out
 }
 
-func loss(l *locks.Loss) api.Loss {
+func toLoss(l *locks.Loss) api.Loss {
 	return api.Loss{
-		Kind: kindOf(l.Space).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
-		Why: orNull(l.Why), NotRenewed: orNull(string(l.Doubt)), LostAgo: millis(l.Ago),
+		Kind: kindOf(l.Kind).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
+		Why: orNull(l.Message), NotRenewed: orNull(string(l.RenewErr)), LostAgo: millis(l.Ago),
 	}
 }

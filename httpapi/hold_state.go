@@ -8,129 +8,129 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// clientHold is a hold as its client knows it. It decides what the client must be told next, and what the end of
-// the hold means for the lock. Hold streams and pipelines only encode its transitions.
+// clientHold tracks what a client knows about its hold. It decides which transition to report next and what closing
+// the hold means for the lock. Hold streams and pipelines only encode the transitions.
 //
 // Only the goroutine that writes to the client may use it.
 type clientHold struct {
 	locks.Hold
-	q     *call
-	audit *slog.Logger // nil without an audit log
+	req   *request
+	audit *slog.Logger // nil if auditing is disabled
 
-	connected  bool // the client was still connected after its place had been created
-	told       bool // the client was told of the grant
-	position   int  // the last position in the queue that it was told; 0 if it never waited
+	connected  bool // the client was still connected after its claim was created
+	notified   bool // the client was notified of the grant
+	position   int  // last reported queue position; 0 if it never waited
 	inJeopardy bool
-	token      lease.Token // of the grant that the audit log has recorded; 0 while there is none
+	token      lease.Token // grant recorded in the audit log; 0 if there is none
 }
 
-// holdTransition is a change of a hold that its client has not been told yet.
+// holdTransition is a change in a hold's state that has not yet been reported to the client.
 type holdTransition int
 
 const (
 	holdUnchanged holdTransition = iota
-	holdQueued                   // it has entered the queue, or moved in it
+	holdQueued                   // entered the queue, or moved within it
 	holdGranted
 	holdInJeopardy
-	holdRecovered // it was renewed after being in jeopardy
+	holdRecovered // renewed after being in jeopardy
 	holdLost
 )
 
-// holdEnd is the reason why the API ends a hold.
-type holdEnd int
+// holdCloseReason is the reason why the API closes a hold.
+type holdCloseReason int
 
 const (
-	holdDetached     holdEnd = iota // the sidecar or a proxy closed the connection, or the hold is lost
-	holdDisconnected                // the client closed the connection
-	holdCanceled                    // the client canceled the hold, or replaced it with another request
+	holdDetached     holdCloseReason = iota // the sidecar or an HTTP proxy closed the connection, or the hold was lost
+	holdDisconnected                        // the client closed the connection
+	holdCanceled                            // the client canceled the hold, or replaced it with another request
 )
 
-// beginHold handles the result of a request for a hold. It returns either the hold or a problem.
-func (q *call) beginHold(h locks.Hold, out *locks.Outcome, err error) (*clientHold, *problem) {
-	if p := q.unsettled(out, err); p != nil {
-		q.audit.record(out, err)
+// newClientHold converts the result of a hold request into either a clientHold or a problem.
+func (req *request) newClientHold(h locks.Hold, out *locks.TimedResult, err error) (*clientHold, *problem) {
+	if p := req.resultToProblem(out, err); p != nil {
+		req.audit.record(out, err)
 		return nil, p
 	}
-	c := &clientHold{Hold: h, q: q, audit: q.audit.holdLog(out)}
+	c := &clientHold{Hold: h, req: req, audit: req.audit.holdLogger(out)}
 	if c.audit != nil {
-		c.State() // records a grant, even if the client is gone before it is told
+		c.State() // audits the grant even if the client disconnects before it is notified
 	}
 	return c, nil
 }
 
 // State returns the current state of the hold, and records a new grant in the audit log.
 func (h *clientHold) State() locks.HoldState {
-	now := h.Hold.State()
+	state := h.Hold.State()
 	switch {
 	case h.audit == nil:
-	case now.Standing != lease.Holding:
+	case state.ClaimState != lease.Holding:
 		h.token = 0
 	case h.token == 0:
-		h.token = now.Token
+		h.token = state.Token
 		h.audit.Info("granted", "token", uint64(h.token))
 	}
-	return now
+	return state
 }
 
-// advance returns the next transition toward the state now. From then on, the client counts as having been told.
+// advance returns the next transition toward state, and from then on treats the client as notified of it.
 //
 // A renewal is due after a third of the TTL. If half of the TTL passes without one, the hold is in jeopardy.
-func (h *clientHold) advance(now *locks.HoldState) holdTransition {
+func (h *clientHold) advance(state *locks.HoldState) holdTransition {
 	switch {
-	case now.Lost != "":
+	case state.Lost != "":
 		return holdLost
-	case now.Standing == lease.Waiting && now.Position == h.position:
+	case state.ClaimState == lease.Waiting && state.Position == h.position:
 		return holdUnchanged
-	case now.Standing == lease.Waiting:
-		h.connected, h.position = true, now.Position
+	case state.ClaimState == lease.Waiting:
+		h.connected, h.position = true, state.Position
 		return holdQueued
-	case !h.told:
-		h.connected, h.told = true, true
+	case !h.notified:
+		h.connected, h.notified = true, true
 		return holdGranted
-	case now.Jeopardy() == h.inJeopardy:
+	case state.InJeopardy() == h.inJeopardy:
 		return holdUnchanged
 	}
 	if h.inJeopardy = !h.inJeopardy; !h.inJeopardy {
 		return holdRecovered
 	}
-	h.q.api.recorder.Jeopardy()
+	h.req.api.recorder.Jeopardy()
 	return holdInJeopardy
 }
 
 // untilNextTransition returns how long a granted hold can go without a renewal before it is in jeopardy, or lost.
-func untilNextTransition(now *locks.HoldState) time.Duration {
-	if now.Jeopardy() {
-		return now.ValidFor
+func untilNextTransition(state *locks.HoldState) time.Duration {
+	if state.InJeopardy() {
+		return state.ValidFor
 	}
-	return now.ValidFor - now.TTL/2 + time.Millisecond
+	return state.ValidFor - state.TTL/2 + time.Millisecond
 }
 
-// ending decides what the end of the hold does to its place.
+// closeOptions decides what happens to the claim when the hold is closed.
 //
-// Only the client releases it. If the connection was closed by anyone else, the client may still be working. A
-// remote client that chose its lease ID and is still waiting may be reconnecting through a load balancer, so it
-// keeps its place in the queue.
-func (h *clientHold) ending(why holdEnd) locks.Ending {
-	return locks.Ending{
-		Release: why == holdCanceled || why == holdDisconnected && (h.told || !h.q.mayReturn()),
-		Told:    h.told,
-		Latest:  (h.connected || why == holdCanceled) && near(h.q.r),
+// Only the client can release the claim. If anything else closed the connection, the client may still be working. A
+// remote client that chose its own lease ID and is still waiting may be reconnecting through a load balancer, so its
+// claim stays in the queue.
+func (h *clientHold) closeOptions(reason holdCloseReason) locks.CloseOptions {
+	return locks.CloseOptions{
+		Release:           reason == holdCanceled || reason == holdDisconnected && (h.notified || !h.req.mayRetry()),
+		GrantDelivered:    h.notified,
+		SupersedesEarlier: (h.connected || reason == holdCanceled) && isLocal(h.req.httpReq),
 	}
 }
 
-// end ends the hold, and records a release in the audit log. It may wait for the cluster.
-func (h *clientHold) end(why holdEnd) {
-	ending := h.ending(why)
-	if ending.Release && h.token != 0 {
+// finish closes the hold and records any release in the audit log. It may block on the cluster.
+func (h *clientHold) finish(reason holdCloseReason) {
+	opts := h.closeOptions(reason)
+	if opts.Release && h.token != 0 {
 		h.audit.Info("released", "token", uint64(h.token))
 	}
-	h.End(ending)
+	h.Close(opts)
 }
 
-// connectionEnd returns why the connection of a request has ended, or why its client no longer receives data. A
-// close by a proxy does not count as one by the client, which may still rely on the last frame.
-func (q *call) connectionEnd() holdEnd {
-	if !forwarded(q.r) && closedByClient(q.r.Context(), near(q.r)) {
+// connCloseReason classifies why a request's connection was closed or its client stopped receiving data. A close by
+// an HTTP proxy does not count as a close by the client, which may still be relying on the last frame.
+func (req *request) connCloseReason() holdCloseReason {
+	if !isForwarded(req.httpReq) && closedByClient(req.httpReq.Context(), isLocal(req.httpReq)) {
 		return holdDisconnected
 	}
 	return holdDetached

@@ -10,63 +10,63 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-func createLease(q *call) *problem {
-	out, p := q.do(newLease(q, lease.OpCreateLease))
+func createLease(req *request) *problem {
+	out, p := req.execute(newLeaseCommand(req, lease.OpCreateLease))
 	if p != nil {
 		return p
 	}
-	q.out.value(leaseGrant(&out))
-	return q.answer(statusOf(&out))
+	req.out.encode(toLeaseGrant(&out))
+	return req.sendJSON(successStatus(&out))
 }
 
-func renewLease(q *call) *problem {
-	out, p := q.do(lease.Command{Op: lease.OpRenewLease, Lease: q.v.lease})
+func renewLease(req *request) *problem {
+	out, p := req.execute(lease.Command{Op: lease.OpRenewLease, Lease: req.params.lease})
 	if p != nil {
 		return p
 	}
-	return q.reply(leaseGrant(&out))
+	return req.reply(toLeaseGrant(&out))
 }
 
-func releaseLease(q *call) *problem {
-	if _, p := q.do(lease.Command{Op: lease.OpRevokeLease, Lease: q.v.lease}); p != nil {
+func releaseLease(req *request) *problem {
+	if _, p := req.execute(lease.Command{Op: lease.OpRevokeLease, Lease: req.params.lease}); p != nil {
 		return p
 	}
-	return q.reply(&api.LeaseReleased{Lease: string(q.v.lease), State: "released"})
+	return req.reply(&api.LeaseReleased{Lease: string(req.params.lease), State: "released"})
 }
 
-func getLease(q *call) *problem {
-	answer, p := q.query(lease.Query{Kind: lease.QueryLease, Lease: q.v.lease})
+func getLease(req *request) *problem {
+	result, p := req.query(lease.Query{Kind: lease.QueryLease, Lease: req.params.lease})
 	if p != nil {
 		return p
 	}
-	return q.reply(leaseState(q.v.lease, answer.Lease))
+	return req.reply(toLease(req.params.lease, result.Lease))
 }
 
-// newLease returns a command that creates a lease, or repeats its creation.
-func newLease(q *call, op lease.Op) lease.Command {
+// newLeaseCommand returns a command that creates a lease, or retries its creation.
+func newLeaseCommand(req *request, op lease.Op) lease.Command {
 	c := lease.Command{
-		Op: op, Lease: q.v.lease, Metadata: q.v.metadata,
-		Owner: cmp.Or(q.v.owner, q.api.nodeName[0]),
-		TTL:   cmp.Or(q.v.ttl, DefaultTTL),
+		Op: op, Lease: req.params.lease, Metadata: req.params.metadata,
+		Owner: cmp.Or(req.params.owner, req.api.nodeName[0]),
+		TTL:   cmp.Or(req.params.ttl, DefaultTTL),
 	}
 	for _, g := range [...]struct {
 		p *param
-		g lease.Given
-	}{{pLease, lease.GivenLease}, {pOwner, lease.GivenOwner}, {pTTL, lease.GivenTTL}, {pMetadata, lease.GivenMetadata},
-		{pRound, lease.GivenRound}, {pValue, lease.GivenValue}} {
-		if q.v.given.has(g.p) {
-			c.Given |= g.g
+		g lease.FieldMask
+	}{{pLease, lease.FieldLease}, {pOwner, lease.FieldOwner}, {pTTL, lease.FieldTTL}, {pMetadata, lease.FieldMetadata},
+		{pRound, lease.FieldRound}, {pValue, lease.FieldValue}} {
+		if req.params.given.has(g.p) {
+			c.Fields |= g.g
 		}
 	}
-	c.Account, c.Quota = q.key.Quota()
+	c.KeyName, c.Quota = req.key.Quota()
 	if c.Lease == "" {
-		c.Lease = lease.ID(lease.MadePrefix + rand.Text()) // 130 random bits
+		c.Lease = lease.ID(lease.GeneratedIDPrefix + rand.Text()) // 130 random bits
 	}
 	return c
 }
 
-// statusOf returns 201 if the command has created something, and 200 otherwise.
-func statusOf(out *locks.Outcome) int {
+// successStatus returns 201 if the command created something, and 200 otherwise.
+func successStatus(out *locks.TimedResult) int {
 	if out.Created {
 		return http.StatusCreated
 	}

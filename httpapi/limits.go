@@ -8,66 +8,67 @@ import (
 
 // Limits on requests and connections.
 const (
-	MaxBodyBytes = 64 << 10 // of a request
-	// MaxValueBody is the same for the value of a lock. JSON may have six bytes for one: \u0000.
-	MaxValueBody     = 6*lease.MaxDataBytes + 4<<10
-	MaxHeaderBytes   = 16 << 10         // of a request, with its request line
-	HeaderTimeout    = 5 * time.Second  // to send the headers
-	ReadTimeout      = 10 * time.Second // to send a request, with its body
-	IdleTimeout      = 2 * time.Minute  // of a connection between requests
-	AnswerWrite      = 5 * time.Second  // for a client to receive an answer, or a part that is sent at once
-	LargeAnswerBytes = 32 << 10         // larger answers must be received within LargeAnswerWrite
-	LargeAnswerWrite = 30 * time.Second // for a client to receive a large answer
-	// MaxInFlight is the total size of large answers and large frames that clients are receiving.
-	// Above it the slowest client is disconnected.
-	MaxInFlight    = 16 << 20
-	expectedAnswer = 4 << 20  // room for an answer of unknown size, such as a list
-	MaxBodies      = 8 << 20  // total size of the large requests that are in memory
-	MaxWrites      = 8 << 20  // the same for values of locks, until they are stored
-	MaxUnsent      = 32 << 10 // buffered by the kernel if the client's receive window is full
-	// MaxUnread is how much the kernel buffers of what a client sends ahead, such as further requests
-	// while one waits. The kernel may use twice as much memory.
-	MaxUnread = 8 << 10
-	maxAhead  = MaxUnread / 2 // sent while a request waits; above it, the request is given up
-	// RequestTimeout is the time for one call, in addition to the requested wait. It includes
-	// internal retries while there is no Raft leader.
-	RequestTimeout    = 5 * time.Second
-	RemoveTimeout     = 15 * time.Second // to remove and perhaps replace a member
-	MaxConnections    = 2048             // of clients, at one sidecar
-	MaxOpsConnections = 256              // at --ops-addr
-	reservedShare     = 8                // one in so many is for renewals, releases, probes
-	waitReserved      = 1 * time.Second  // maximum wait on a reserved connection
-	MaxStreams        = 1000             // open at one sidecar: holds and events
-	MaxWatches        = 500              // open event streams and long polls
-	MaxRunningCalls   = 1024             // calls of all pipelines that end by themselves
-	MaxWaitingCalls   = 2048             // calls of all pipelines that wait in a queue
-	MaxHeldCalls      = 16384            // locks that all pipelines hold
-	MaxRunning        = 512              // calls of each kind of one pipeline that end by themselves
-	minRunning        = 16               // renewals and releases of one pipeline, above MaxRunningCalls
-	maxLine           = 16 << 10         // of a pipeline, in bytes
-	linesAtOnce       = 16               // that one pipeline begins before others have their turn
-	endsAtOnce        = 64               // holds of a pipeline that end at the same time
-	leaveWithin       = 2 * time.Second  // for a pipeline to tell the group that it has left its holds
-	sameValidity      = 10               // milliseconds by which holds in one group of an answer may differ
-	StreamWrite       = 5 * time.Second  // for a client to receive one frame
-	// StateWrite is the time for a client to receive a whole state, which stays in memory. Slower
-	// clients are disconnected.
-	StateWrite       = 30 * time.Second
-	lookForHangUp    = time.Second      // interval of checks for a disconnect while a request waits
-	HoldAliveEvery   = 5 * time.Second  // longest pause on a hold stream; TTL/3 if shorter
-	EventsAliveEvery = 15 * time.Second // longest pause on an event stream, and on a pipeline
-	relayAnswer      = 3 * time.Second  // for a member to start a relayed event stream
-	// relaySilence is the longest pause in a relayed stream. Then the member is treated as failed.
-	relaySilence      = EventsAliveEvery + 5*time.Second
-	relayStale        = 5 * time.Second  // replica age at which a member ends relayed streams
-	relayBuffer       = 16 << 10         // buffer size for relaying, in bytes
-	SilentPeer        = 15 * time.Second // TCP timeout for a client's machine that does not answer
-	maxStateFrame     = 128 << 10        // of the names in one frame of a state, whose JSON is about twice as large
-	RetryAfterDefault = 1 * time.Second  // default for Retry-After
-	RetryAfterMost    = 15 * time.Second // maximum for Retry-After if the time is uncertain
-	maxQuoted         = 64               // bytes of the caller's input that an error may contain
-	maxKeptBody       = 4 << 10          // a larger body takes room, and is not kept while its request waits
-	maxKeptFrame      = 64 << 10         // the buffer of a larger frame is not kept by its stream
+	MaxBodyBytes = 64 << 10 // size of a request body
+	// MaxValueBodyBytes is the size limit of a body that carries a lock's value. JSON may need six bytes to encode
+	// one, as in \u0000.
+	MaxValueBodyBytes         = 6*lease.MaxLockValueBytes + 4<<10
+	MaxHeaderBytes            = 16 << 10         // request line and headers
+	HeaderTimeout             = 5 * time.Second  // for a client to send the headers
+	ReadTimeout               = 10 * time.Second // for a client to send a whole request
+	IdleTimeout               = 2 * time.Minute  // between requests on a connection
+	ResponseWriteTimeout      = 5 * time.Second  // for a client to receive a response, or one write of it
+	LargeResponseBytes        = 32 << 10         // larger responses get LargeResponseWriteTimeout
+	LargeResponseWriteTimeout = 30 * time.Second // for a client to receive a large response
+	// MaxInFlightBytes limits the total size of the large responses and frames that clients are receiving. When it is
+	// exceeded, the slowest client is disconnected.
+	MaxInFlightBytes     = 16 << 20
+	listReservationBytes = 4 << 20  // reserved for a response of unknown size, such as a list
+	BodyBudgetBytes      = 8 << 20  // total size of large request bodies in memory
+	WriteBudgetBytes     = 8 << 20  // total size of lock values waiting to be stored
+	MaxUnsentBytes       = 32 << 10 // buffered by the kernel when the client's receive window is full
+	// MaxUnreadBytes is how much the kernel buffers of what a client sends ahead, such as further requests while one
+	// is blocking. The kernel may use twice as much memory.
+	MaxUnreadBytes = 8 << 10
+	maxBytesAhead  = MaxUnreadBytes / 2 // a blocking request is canceled if its client sends more
+	// RequestTimeout is the time allowed for one request, in addition to the requested wait. It includes internal
+	// retries while there is no Raft leader.
+	RequestTimeout          = 5 * time.Second
+	RemoveTimeout           = 15 * time.Second // to remove a member and possibly replace it
+	MaxConnections          = 2048             // client connections per sidecar
+	MaxOpsConnections       = 256              // connections to --ops-addr
+	reservedDivisor         = 8                // 1/n of the slots are reserved for renewals, releases and probes
+	maxWaitOverLimit        = 1 * time.Second  // maximum wait on a reserved connection
+	MaxStreams              = 1000             // open streams per sidecar
+	MaxWatches              = 500              // open event streams and blocking queries
+	MaxRunningRequests      = 1024             // non-blocking requests across all pipelines
+	MaxWaitingRequests      = 2048             // queued requests across all pipelines
+	MaxPipelineHolds        = 16384            // locks held across all pipelines
+	MaxRunningPerPipeline   = 512              // non-blocking requests of each class in one pipeline
+	minRunningPerPipeline   = 16               // renewals and releases per pipeline beyond MaxRunningRequests
+	maxLineBytes            = 16 << 10         // size of one pipelined request
+	linesPerYield           = 16               // requests that a pipeline starts before it yields the CPU
+	maxConcurrentHoldCloses = 64               // holds that a pipeline closes concurrently
+	detachTimeout           = 2 * time.Second  // for a pipeline to report its detached holds to the cluster
+	validityToleranceMillis = 10               // spread of the validities that are reported together
+	StreamWriteTimeout      = 5 * time.Second  // for a client to receive one frame
+	// StateWriteTimeout is the time allowed for a client to receive the whole initial state of an event stream, which
+	// stays in memory meanwhile. Slower clients are disconnected.
+	StateWriteTimeout       = 30 * time.Second
+	disconnectPollInterval  = time.Second      // between disconnect checks while a request blocks
+	HoldKeepAliveInterval   = 5 * time.Second  // maximum idle time on a hold stream, or TTL/3 if shorter
+	EventsKeepAliveInterval = 15 * time.Second // maximum idle time on an event stream or pipeline
+	relayResponseTimeout    = 3 * time.Second  // for a member to start a relayed event stream
+	// relayIdleTimeout is how long a relayed stream may be idle before the member is considered to have failed.
+	relayIdleTimeout       = EventsKeepAliveInterval + 5*time.Second
+	relayMaxStaleness      = 5 * time.Second  // replica staleness at which a member closes relayed streams
+	relayBufferSize        = 16 << 10         // bytes
+	DeadPeerTimeout        = 15 * time.Second // TCP timeout for an unreachable client host
+	maxStateFrameBytes     = 128 << 10        // resource data per state frame; its JSON is about twice as large
+	DefaultRetryAfter      = 1 * time.Second  // default Retry-After
+	MaxRetryAfter          = 15 * time.Second // cap on Retry-After when the time is uncertain
+	maxQuotedBytes         = 64               // caller input that an error message may quote
+	maxSmallBodyBytes      = 4 << 10          // larger bodies reserve memory and are not retained while blocking
+	maxRetainedBufferBytes = 64 << 10         // streams do not reuse larger frame buffers
 )
 
 // Defaults for requests.

@@ -10,12 +10,12 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-func TestChangeLimits_Given_OnlyTheseChange(t *testing.T) {
+func TestChangeLimits_UpdatesOnlyGivenLimits(t *testing.T) {
 	node := newFakeNode()
 	now := lease.DefaultSettings()
-	node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 		now = now.With(*c.Settings)
-		return locks.Outcome{Result: lease.Result{Settings: &now}}, nil
+		return locks.TimedResult{Result: lease.Result{Settings: &now}}, nil
 	}
 	api := httpapi.New(httpapi.Config{Node: node})
 	for _, step := range []struct{ body, want string }{
@@ -24,12 +24,12 @@ func TestChangeLimits_Given_OnlyTheseChange(t *testing.T) {
 		{"max_state_mib=64", `{"max_leases":200,"max_state_mib":64,"min_ttl_ms":1000}`},
 		{"min_ttl=5s&max_leases=300", `{"max_leases":300,"max_state_mib":64,"min_ttl_ms":5000}`},
 	} {
-		resp := ask(t, api.AdminHandler(), formRequest("PUT", "/v1/cluster/limits", step.body))
+		resp := doRequest(t, api.AdminHandler(), formRequest("PUT", "/v1/cluster/limits", step.body))
 		if got := bodyOf(t, resp); resp.StatusCode != 200 || got != step.want+"\n" {
 			t.Errorf("%s: %d %s\nwant %s", step.body, resp.StatusCode, got, step.want)
 		}
 	}
-	node.least = 5 * time.Second // the Raft leader has --raft-timing wan
-	wantRefusal(t, ask(t, api.AdminHandler(), formRequest("PUT", "/v1/cluster/limits", "min_ttl=4s")), 400, "invalid_ttl")
-	wantRefusal(t, ask(t, api.Handler(), formRequest("PUT", "/v1/cluster/limits", "")), 403, "forbidden")
+	node.minTTL = 5 * time.Second // the Raft leader has --raft-timing wan
+	wantRejection(t, doRequest(t, api.AdminHandler(), formRequest("PUT", "/v1/cluster/limits", "min_ttl=4s")), 400, "invalid_ttl")
+	wantRejection(t, doRequest(t, api.Handler(), formRequest("PUT", "/v1/cluster/limits", "")), 403, "forbidden")
 }

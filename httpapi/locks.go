@@ -14,243 +14,243 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// kind is a type of name: lock or election. Its methods are the handlers that both share, and its
-// fields are the differences in their answers.
-type kind struct {
+// resourceKind describes a kind of resource, either locks or elections. Its methods are the handlers that both kinds
+// share, and its fields capture how their responses differ.
+type resourceKind struct {
 	name    string
 	space   lease.Space
-	waiting string // events of a hold stream: waiting and holding
+	waiting string // hold stream event names for waiting and holding
 	holding string
-	grant   func(name string, out locks.Outcome) any // a grant, or a place in the queue
-	state   func(*lease.Info) any
-	page    func(*lease.Answer) any // one page of a list
+	grant   func(name string, out locks.TimedResult) any // response for a grant or a queued claim
+	state   func(*lease.ResourceInfo) any
+	page    func(*lease.QueryResult) any // one page of a list
 }
 
-var lockKind = &kind{
-	name: "lock", space: lease.Locks, waiting: "queued", holding: "held", grant: lockGrant,
-	state: func(in *lease.Info) any { return new(lockState(in)) },
-	page: func(page *lease.Answer) any {
-		return &api.LockList{Locks: convert(page.Infos, lockSummary), Next: orNull(page.Next)}
+var lockKind = &resourceKind{
+	name: "lock", space: lease.Locks, waiting: "queued", holding: "held", grant: toLockGrant,
+	state: func(in *lease.ResourceInfo) any { return new(toLock(in)) },
+	page: func(page *lease.QueryResult) any {
+		return &api.LockList{Locks: mapSlice(page.Infos, toLockSummary), Next: orNull(page.Next)}
 	},
 }
 
-var electionKind = &kind{
+var electionKind = &resourceKind{
 	name: "election", space: lease.Elections, waiting: "standby", holding: "leading",
-	grant: candidacy,
-	state: func(in *lease.Info) any { return new(electionState(in)) },
-	page: func(page *lease.Answer) any {
-		return &api.ElectionList{Elections: convert(page.Infos, electionSummary), Next: orNull(page.Next)}
+	grant: toCandidacy,
+	state: func(in *lease.ResourceInfo) any { return new(toElection(in)) },
+	page: func(page *lease.QueryResult) any {
+		return &api.ElectionList{Elections: mapSlice(page.Infos, toElectionSummary), Next: orNull(page.Next)}
 	},
 }
 
-func kindOf(s lease.Space) *kind {
+func kindOf(s lease.Space) *resourceKind {
 	if s == lease.Elections {
 		return electionKind
 	}
 	return lockKind
 }
 
-func (k *kind) acquire(q *call) *problem {
-	c := k.acquisition(q)
-	out, p := q.do(c)
+func (k *resourceKind) acquire(req *request) *problem {
+	c := k.acquireCommand(req)
+	out, p := req.execute(c)
 	if p != nil {
 		return p
 	}
 	grant := k.grant(c.Name, out)
 	if l, ok := grant.(*api.LockGrant); ok {
-		l.Names = q.v.names
+		l.Names = req.params.names
 	}
-	q.out.value(grant)
-	return q.answer(statusOf(&out))
+	req.out.encode(grant)
+	return req.sendJSON(successStatus(&out))
 }
 
-// acquisition returns the command that acquires a lock or enters an election. For an election the
-// command always waits in the queue, because being a standby is a success.
-func (k *kind) acquisition(q *call) lease.Command {
-	c := newLease(q, lease.OpAcquire)
-	c.Space, c.Name, c.Attempt = k.space, q.name, rand.Uint64()
-	c.Limit, c.Value = DefaultLimit, q.v.value
-	if q.v.given.has(pRound) {
-		c.Round = &q.v.round
+// acquireCommand returns the command that acquires a lock or campaigns in an election. An election command always
+// queues, because becoming a standby counts as success.
+func (k *resourceKind) acquireCommand(req *request) lease.Command {
+	c := newLeaseCommand(req, lease.OpAcquire)
+	c.Space, c.Name, c.Attempt = k.space, req.name, rand.Uint64()
+	c.Limit, c.Value = DefaultLimit, req.params.value
+	if req.params.given.has(pRound) {
+		c.Round = &req.params.round
 	}
-	if q.v.given.has(pLimit) || q.v.given.has(pMode) {
-		c.Limit = q.v.limit
-		c.Given |= lease.GivenLimit
+	if req.params.given.has(pLimit) || req.params.given.has(pMode) {
+		c.Limit = req.params.limit
+		c.Fields |= lease.FieldLimit
 	}
-	if len(q.v.names) > 1 {
-		c.More = q.v.names[1:]
+	if len(req.params.names) > 1 {
+		c.ExtraNames = req.params.names[1:]
 	}
-	c.Wait = q.v.wait > 0 || k == electionKind
+	c.Wait = req.params.wait > 0 || k == electionKind
 	return c
 }
 
-// renew renews the lease of a place.
-func (k *kind) renew(q *call) *problem {
-	c, p := k.onLease(q, lease.OpRenew)
+// renew renews the lease behind a claim.
+func (k *resourceKind) renew(req *request) *problem {
+	c, p := k.claimCommand(req, lease.OpRenew)
 	if p != nil {
 		return p
 	}
-	out, p := q.do(c)
+	out, p := req.execute(c)
 	if p != nil {
 		return p
 	}
-	return q.reply(k.grant(c.Name, out))
+	return req.reply(k.grant(c.Name, out))
 }
 
-// get sends the state of a name. With an index it waits for a change.
-func (k *kind) get(q *call) *problem {
-	if q.v.given.has(pWait) && !q.v.given.has(pIndex) {
-		return wrongValue(pIndex,
+// get returns the state of a resource. With an index parameter, it blocks until the state changes.
+func (k *resourceKind) get(req *request) *problem {
+	if req.params.given.has(pWait) && !req.params.given.has(pIndex) {
+		return invalidParam(pIndex,
 			"wait goes with index: the one of the last answer, so that a change in between is not missed")
 	}
-	answer, p := k.about(q, lease.QueryName)
+	result, p := k.queryResource(req, lease.QueryResource)
 	if p != nil {
 		return p
 	}
-	return q.reply(k.state(answer.Info))
+	return req.reply(k.state(result.Info))
 }
 
-// getHolder sends the holder of a lock with the fencing token in the path. A store that cannot compare
-// tokens itself asks for it.
-func getHolder(q *call) *problem {
-	answer, p := lockKind.about(q, lease.QueryName)
+// getHolder returns the lock holder that has the fencing token in the path. It is meant for storage systems that
+// cannot compare tokens themselves.
+func getHolder(req *request) *problem {
+	result, p := lockKind.queryResource(req, lease.QueryResource)
 	if p != nil {
 		return p
 	}
-	return q.reply(new(holderDetail(&answer.Info.Holders[0])))
+	return req.reply(new(toHolderDetail(&result.Info.Holders[0])))
 }
 
-// history sends the events of a name, and separately the notable ones.
-func (k *kind) history(q *call) *problem {
-	answer, p := k.about(q, lease.QueryHistory)
+// history returns the recent events of a resource, with the notable ones in a separate list.
+func (k *resourceKind) history(req *request) *problem {
+	result, p := k.queryResource(req, lease.QueryHistory)
 	if p != nil {
 		return p
 	}
-	return q.reply(&api.History{
-		Name: answer.Info.Name, Events: convert(answer.History, past), Notable: convert(answer.Notable, past),
-		Index: answer.Info.Index,
+	return req.reply(&api.History{
+		Name: result.Info.Name, Events: mapSlice(result.History, toHistoryEvent), Notable: mapSlice(result.Abnormal, toHistoryEvent),
+		Index: result.Info.Index,
 	})
 }
 
-// about queries the state of the name in the path.
-func (k *kind) about(q *call, ask lease.QueryKind) (lease.Answer, *problem) {
-	return q.query(lease.Query{Kind: ask, Space: k.space, Name: q.name, Token: q.v.token})
+// queryResource queries the resource named in the path.
+func (k *resourceKind) queryResource(req *request, query lease.QueryKind) (lease.QueryResult, *problem) {
+	return req.query(lease.Query{Kind: query, Space: k.space, Name: req.name, Token: req.params.token})
 }
 
-// onLease returns the command that renews or releases the place of a lease at a name.
-func (k *kind) onLease(q *call, op lease.Op) (lease.Command, *problem) {
-	if q.v.lease == "" {
-		return lease.Command{}, wrongValue(pLease, "give the lease that the acquire returned: lease=…, or the header "+
+// claimCommand returns the command that renews or releases a lease's claim on a resource.
+func (k *resourceKind) claimCommand(req *request, op lease.Op) (lease.Command, *problem) {
+	if req.params.lease == "" {
+		return lease.Command{}, invalidParam(pLease, "give the lease that the acquire returned: lease=…, or the header "+
 			leaseHeader)
 	}
-	c := lease.Command{Op: op, Space: k.space, Name: q.name, Lease: q.v.lease, Token: q.v.token,
-		Unused: q.v.yes.has(pUnused)}
-	if q.v.given.has(pValue) {
-		c.Value, c.Given = q.v.value, lease.GivenValue
+	c := lease.Command{Op: op, Space: k.space, Name: req.name, Lease: req.params.lease, Token: req.params.token,
+		NotStarted: req.params.trueFlags.has(pUnused)}
+	if req.params.given.has(pValue) {
+		c.Value, c.Fields = req.params.value, lease.FieldValue
 	}
-	if q.v.given.has(pExit) {
-		c.Exit = &q.v.exit
+	if req.params.given.has(pExit) {
+		c.ExitCode = &req.params.exit
 	}
 	return c, nil
 }
 
-// release releases the place of a lease at a name.
-func (k *kind) release(q *call) *problem {
-	c, p := k.onLease(q, lease.OpRelease)
+// release releases a lease's claim on a resource.
+func (k *resourceKind) release(req *request) *problem {
+	c, p := k.claimCommand(req, lease.OpRelease)
 	if p != nil {
 		return p
 	}
-	if _, p := q.do(c); p != nil {
+	if _, p := req.execute(c); p != nil {
 		return p
 	}
-	return q.reply(&api.Released{Name: c.Name, State: "released"})
+	return req.reply(&api.Released{Name: c.Name, State: "released"})
 }
 
-// forceRelease ends the grant with the token in the path, for an administrator. The former holder is told
-// at once, with the reason. The name becomes free when the holder releases it, or at its old
-// deadline. With immediate it is free at once, which is unsafe.
-func (k *kind) forceRelease(q *call) *problem {
-	if !q.admin && !q.keyed {
+// forceRelease revokes the grant that has the token in the path, at an administrator's request. The former holder is
+// notified immediately, with the reason. The resource becomes available when that holder releases it or its old
+// deadline passes. With the immediate parameter it is available right away, which is unsafe.
+func (k *resourceKind) forceRelease(req *request) *problem {
+	if !req.admin && !req.keyRequired {
 		return &problem{code: api.Forbidden,
 			detail: "only administrators end the grant of another client: " +
 				"use the socket admin.sock in the sidecar's data directory, or sidelock release --force"}
 	}
-	if !q.v.given.has(pReason) {
-		return wrongValue(pReason, "say why, for the former holder: reason=…")
+	if !req.params.given.has(pReason) {
+		return invalidParam(pReason, "say why, for the former holder: reason=…")
 	}
-	out, p := q.do(lease.Command{Op: lease.OpForceRelease, Space: k.space, Name: q.name, Token: q.v.token,
-		Why: q.v.reason, Immediate: q.v.yes.has(pImmediate)})
+	out, p := req.execute(lease.Command{Op: lease.OpForceRelease, Space: k.space, Name: req.name, Token: req.params.token,
+		Message: req.params.reason, Immediate: req.params.trueFlags.has(pImmediate)})
 	if p != nil {
 		return p
 	}
-	return q.reply(forced(q.name, &out))
+	return req.reply(toForceReleased(req.name, &out))
 }
 
-func (k *kind) list(q *call) *problem {
-	page, p := q.page(lease.Query{Space: k.space, InUse: !q.v.yes.has(pAll)})
+func (k *resourceKind) list(req *request) *problem {
+	page, p := req.queryPage(lease.Query{Space: k.space, InUse: !req.params.trueFlags.has(pAll)})
 	if p != nil {
 		return p
 	}
-	return q.reply(k.page(&page))
+	return req.reply(k.page(&page))
 }
 
-// page returns a page of names. A caller who may see only some of the names gets a page from one query
-// for each span of these names.
-func (q *call) page(ask lease.Query) (page lease.Answer, p *problem) {
-	spans, p := q.spans(q.v.prefix)
+// queryPage returns one page of resources. If the caller may see only some names, the page is assembled from one
+// query per visible range.
+func (req *request) queryPage(query lease.Query) (page lease.QueryResult, p *problem) {
+	spans, p := req.visibleRanges(req.params.prefix)
 	if p != nil {
 		return page, p
 	}
-	if p := q.reserve(); p != nil {
+	if p := req.reserveListMemory(); p != nil {
 		return page, p
 	}
-	limit, room := cmp.Or(q.v.page, lease.DefaultListLimit), lease.MaxPageBytes
+	limit, bytesLeft := cmp.Or(req.params.pageSize, lease.DefaultListLimit), lease.MaxPageBytes
 	for _, span := range spans {
-		ask.Kind, ask.After, ask.Limit = lease.QueryNames, q.v.after, limit-len(page.Infos)
-		if !within(&ask, span) {
+		query.Kind, query.After, query.Limit = lease.QueryList, req.params.after, limit-len(page.Infos)
+		if !restrictToRange(&query, span) {
 			continue
 		}
-		if len(page.Infos) == limit || room < 0 {
-			page.Next = page.Infos[len(page.Infos)-1].Name // other spans may have more names
+		if len(page.Infos) == limit || bytesLeft < 0 {
+			page.Next = page.Infos[len(page.Infos)-1].Name // later ranges may contain more names
 			break
 		}
-		answer, p := q.query(ask)
+		result, p := req.query(query)
 		if p != nil {
 			return page, p
 		}
-		for i := range answer.Infos {
-			if in := &answer.Infos[i]; !span.One || in.Name == span.From {
+		for i := range result.Infos {
+			if in := &result.Infos[i]; !span.Exact || in.Name == span.Prefix {
 				page.Infos = append(page.Infos, *in)
-				room -= in.Size()
+				bytesLeft -= in.Size()
 			}
 		}
-		if answer.Next != "" && !span.One {
-			page.Next = answer.Next
+		if result.Next != "" && !span.Exact {
+			page.Next = result.Next
 			break
 		}
 	}
 	return page, nil
 }
 
-// within limits a query to a span. It returns false if the whole span comes before ask.After.
-func within(ask *lease.Query, span keys.Span) bool {
-	ask.Prefix = span.From
-	if span.One {
-		ask.Limit = 1
+// restrictToRange limits query to a range of names. It returns false if the whole range precedes query.After.
+func restrictToRange(query *lease.Query, span keys.NameRange) bool {
+	query.Prefix = span.Prefix
+	if span.Exact {
+		query.Limit = 1
 	}
-	if ask.After < span.From {
-		ask.After = "" // has no effect in this span
+	if query.After < span.Prefix {
+		query.After = "" // has no effect in this range
 		return true
 	}
-	return !span.One && strings.HasPrefix(ask.After, span.From)
+	return !span.Exact && strings.HasPrefix(query.After, span.Prefix)
 }
 
-func checkNames(names []string) (sorted []string, wrong string) {
-	if len(names) > lease.MaxTogether {
-		return nil, fmt.Sprintf("at most %d locks at once", lease.MaxTogether)
+func checkNames(names []string) (sorted []string, msg string) {
+	if len(names) > lease.MaxMultiLock {
+		return nil, fmt.Sprintf("at most %d locks at once", lease.MaxMultiLock)
 	}
 	for _, name := range names {
-		if f := lease.ValidName(name); f != nil {
+		if f := lease.ValidateName(name); f != nil {
 			return nil, f.Detail
 		}
 	}
@@ -261,39 +261,39 @@ func checkNames(names []string) (sorted []string, wrong string) {
 	return names, ""
 }
 
-// acquireTogether acquires several locks, all or none. The names are a parameter and not in the path.
-func acquireTogether(q *call) *problem {
-	if p := q.useNames(); p != nil {
+// acquireMulti acquires several locks atomically. The names come from a parameter rather than the path.
+func acquireMulti(req *request) *problem {
+	if p := req.prepareMultiLock(); p != nil {
 		return p
 	}
-	return lockKind.acquire(q)
+	return lockKind.acquire(req)
 }
 
-// useNames checks a call for several locks at once, and makes the first one the name of the call.
-func (q *call) useNames() *problem {
-	if len(q.v.names) == 0 {
-		return wrongValue(pNames, "say which locks to take at once: names=a,b")
+// prepareMultiLock validates a multi-lock request and makes the first lock the request's resource name.
+func (req *request) prepareMultiLock() *problem {
+	if len(req.params.names) == 0 {
+		return invalidParam(pNames, "say which locks to take at once: names=a,b")
 	}
-	for _, name := range q.v.names {
-		if !q.key.Reaches(name) {
-			return q.outOfReach("name " + name)
+	for _, name := range req.params.names {
+		if !req.key.AllowsName(name) {
+			return req.outOfScopeProblem("name " + name)
 		}
 	}
-	if q.v.wait > lease.MaxTogetherWait {
-		return wrongValue(pWait, fmt.Sprintf("for several locks at once, wait must be from 0s to %v: "+
-			"while this request waits for one of them, others cannot have the rest", lease.MaxTogetherWait))
+	if req.params.wait > lease.MaxMultiLockWait {
+		return invalidParam(pWait, fmt.Sprintf("for several locks at once, wait must be from 0s to %v: "+
+			"while this request waits for one of them, others cannot have the rest", lease.MaxMultiLockWait))
 	}
-	q.name = q.v.names[0]
+	req.name = req.params.names[0]
 	return nil
 }
 
-// holdWait returns the time for which a hold may wait in the queue. It is negative if there is no limit.
-func (q *call) holdWait() time.Duration {
+// holdWait returns how long a hold may wait in the queue. A negative value means no limit.
+func (req *request) holdWait() time.Duration {
 	switch {
-	case q.v.given.has(pWait):
-		return q.v.wait
-	case len(q.v.names) > 1:
-		return lease.MaxTogetherWait
+	case req.params.given.has(pWait):
+		return req.params.wait
+	case len(req.params.names) > 1:
+		return lease.MaxMultiLockWait
 	}
 	return -1
 }

@@ -27,27 +27,28 @@ import (
 	"github.com/sidelock/sidelock/test/support/testca"
 )
 
-// stuckWriter is a client that takes nothing large until it is cut off.
+// stuckWriter simulates a client that never reads a large response. The write blocks until the client is
+// disconnected.
 type stuckWriter struct {
 	*httptest.ResponseRecorder
-	untaken *atomic.Int64 // bytes, of all these clients
-	begun   chan int64    // what untaken was after this write had begun
-	cut     chan struct{}
-	lingers time.Duration // from the cut until the write fails, as on a busy machine
+	pendingBytes *atomic.Int64 // shared by all such clients
+	started      chan int64    // receives pendingBytes once this write has started
+	cut          chan struct{}
+	lingerTime   time.Duration // delay between the disconnect and the write failing, as on a busy machine
 }
 
 func (w *stuckWriter) Write(b []byte) (int, error) {
-	if len(b) <= httpapi.LargeAnswerBytes {
+	if len(b) <= httpapi.LargeResponseBytes {
 		return len(b), nil
 	}
-	return 0, w.stick(int64(len(b))) // the garbage collector no longer counts b for this writer
+	return 0, w.block(int64(len(b))) // the garbage collector no longer counts b for this writer
 }
 
-func (w *stuckWriter) stick(size int64) error {
-	w.begun <- w.untaken.Add(size)
+func (w *stuckWriter) block(size int64) error {
+	w.started <- w.pendingBytes.Add(size)
 	<-w.cut
-	time.Sleep(w.lingers)
-	w.untaken.Add(-size)
+	time.Sleep(w.lingerTime)
+	w.pendingBytes.Add(-size)
 	return os.ErrDeadlineExceeded
 }
 
@@ -80,20 +81,20 @@ func (c stuckConn) Close() error {
 	return nil
 }
 
-// TestInFlight_SlowReaders_CutsOffTheSlowest: what clients have not taken yet is in memory.
-func TestInFlight_SlowReaders_CutsOffTheSlowest(t *testing.T) {
+// Responses that clients have not read yet occupy memory.
+func TestInFlight_SlowReaders_EvictsSlowest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := subscribed()
-		state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+		node := nodeWithDeliveries()
+		state := snapshotWithLocks(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
 		node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
-			s := fakeSub{make(chan events.Delivery, 1)}
+			s := fakeSubscription{make(chan events.Delivery, 1)}
 			s.deliveries <- events.Delivery{State: state}
 			return s, nil
 		}
 		large := holder
 		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
-		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-			return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+			return lease.QueryResult{Info: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
 		}
 		api := httpapi.New(httpapi.Config{Node: node}).Handler()
 		const readers = 200
@@ -105,13 +106,13 @@ func TestInFlight_SlowReaders_CutsOffTheSlowest(t *testing.T) {
 			if i%20 == 0 {
 				target = "/v1/locks/a"
 			}
-			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64),
+			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), pendingBytes: &untaken, started: make(chan int64),
 				cut: make(chan struct{})}
 			clients[i] = w
 			done.Go(func() { api.ServeHTTP(w, w.get(target)) })
-			<-w.begun
+			<-w.started
 			synctest.Wait()
-			if now := untaken.Load(); now > httpapi.MaxInFlight {
+			if now := untaken.Load(); now > httpapi.MaxInFlightBytes {
 				t.Fatalf("%d clients have not taken %d bytes", i+1, now)
 			}
 		}
@@ -134,32 +135,32 @@ func TestInFlight_SlowReaders_CutsOffTheSlowest(t *testing.T) {
 	})
 }
 
-// TestInFlight_CutOffAnswersLinger_ListsWait: an answer is in memory until its write has failed. Other answers must
-// not wait for that: they have been built, and would pile up.
-func TestInFlight_CutOffAnswersLinger_ListsWait(t *testing.T) {
+// A response stays in memory until its write has failed. Other responses must not wait for that, because they have
+// already been built and would pile up.
+func TestInFlight_EvictedResponsesLinger_ListsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
 		large := holder
 		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", size)}}
-		info := lease.Info{Name: "a", Holders: []lease.Holder{large}}
+		info := lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}
 		node := newFakeNode()
-		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-			return lease.Answer{Info: &info, Infos: []lease.Info{info}}, locks.ReadInfo{Index: 1}, nil
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+			return lease.QueryResult{Info: &info, Infos: []lease.ResourceInfo{info}}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		var untaken atomic.Int64
 		var clients []*stuckWriter
 		var done sync.WaitGroup
 		read := func(target string) (inMemory int64) {
-			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64),
-				cut: make(chan struct{}), lingers: time.Second}
+			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), pendingBytes: &untaken, started: make(chan int64),
+				cut: make(chan struct{}), lingerTime: time.Second}
 			clients = append(clients, w)
 			done.Go(func() { h.ServeHTTP(w, w.get(target)) })
-			return <-w.begun
+			return <-w.started
 		}
-		const enough = 3 * httpapi.MaxInFlight / size
+		const enough = 3 * httpapi.MaxInFlightBytes / size
 		for range enough {
-			if now := read("/v1/locks"); now > 2*httpapi.MaxInFlight+2*size {
+			if now := read("/v1/locks"); now > 2*httpapi.MaxInFlightBytes+2*size {
 				t.Errorf("lists take %d bytes", now)
 			}
 		}
@@ -175,13 +176,13 @@ func TestInFlight_CutOffAnswersLinger_ListsWait(t *testing.T) {
 	})
 }
 
-// TestInFlight_ClientsAreStuck_LeaveAtOnce: a write waits for more than its reader. net/http first reads the rest
-// of the request, and TLS sends a close message after a failure. A list would wait for both.
-func TestInFlight_ClientsAreStuck_LeaveAtOnce(t *testing.T) {
+// A write can block on more than its reader: net/http first reads the rest of the request, and TLS sends a close
+// message after a failure. A list would have to wait for both.
+func TestInFlight_StuckClients_DisconnectImmediately(t *testing.T) {
 	const request = "GET /openapi.yaml HTTP/1.1\r\nHost: localhost\r\n"
 	for name, c := range map[string]struct {
 		tls bool
-		end string // of the requests of stuck clients
+		end string // tail of the stuck clients' requests
 	}{
 		"they do not read":          {false, "\r\n"},
 		"they do not read with TLS": {true, "\r\n"},
@@ -199,7 +200,7 @@ func TestInFlight_ClientsAreStuck_LeaveAtOnce(t *testing.T) {
 					return conn
 				}
 				began := time.Now()
-				for range httpapi.MaxInFlight / httpapi.LargeAnswerBytes {
+				for range httpapi.MaxInFlightBytes / httpapi.LargeResponseBytes {
 					send(request + c.end)
 				}
 				resp, err := http.ReadResponse(bufio.NewReader(send("GET /v1/locks HTTP/1.1\r\nHost: localhost\r\n\r\n")), nil)
@@ -211,16 +212,16 @@ func TestInFlight_ClientsAreStuck_LeaveAtOnce(t *testing.T) {
 	}
 }
 
-// servePipes serves the API on connections without buffers, and returns a function that opens one.
+// servePipes serves the API over unbuffered connections and returns a function that opens one.
 func servePipes(t *testing.T, secure bool) (dial func() net.Conn) {
 	t.Helper()
-	ca, cert, accepted := testca.New(t), new(httpapi.Certificate), make(pipes)
+	ca, cert, accepted := testca.New(t), new(httpapi.Certificate), make(pipeListener)
 	if err := cert.Load(ca.Server(t)); err != nil {
 		t.Fatal(err)
 	}
-	l := httpapi.Watch(accepted)
+	l := httpapi.TrackingListener(accepted)
 	if secure {
-		l = cert.Secure(l, nil)
+		l = cert.WrapListener(l, nil)
 	}
 	s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(), nil, nil)
 	go func() { _ = s.Serve(l) }()
@@ -236,10 +237,10 @@ func servePipes(t *testing.T, secure bool) (dial func() net.Conn) {
 	}
 }
 
-// ampersands is padding that a form may have.
-type ampersands struct{}
+// paddingReader yields ampersands, which are valid padding in a form.
+type paddingReader struct{}
 
-func (ampersands) Read(b []byte) (int, error) {
+func (paddingReader) Read(b []byte) (int, error) {
 	for i := range b {
 		b[i] = '&'
 	}
@@ -254,19 +255,19 @@ func heapInUse() int {
 	return int(m.HeapAlloc)
 }
 
-func TestBody_RequestWaits_IsNotKept(t *testing.T) {
+func TestBody_BlockingRequest_IsNotRetained(t *testing.T) {
 	node, begun, goOn := newFakeNode(), make(chan struct{}), make(chan struct{})
-	node.acquire = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Outcome, error) {
+	node.acquire = func(_ context.Context, c lease.Command, _ time.Duration) (locks.TimedResult, error) {
 		begun <- struct{}{}
 		<-goOn
-		return granted(c), nil
+		return grantedResult(c), nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	const waiting, padding = 200, 9000 // net/url reads at most 10,000 parameters
 	var done sync.WaitGroup
 	before := heapInUse()
 	for range waiting {
-		body := io.MultiReader(strings.NewReader("wait=30s&owner=web-0"), io.LimitReader(ampersands{}, padding))
+		body := io.MultiReader(strings.NewReader("wait=30s&owner=web-0"), io.LimitReader(paddingReader{}, padding))
 		r := httptest.NewRequest("POST", "/v1/locks/a", body)
 		r.Host = "localhost"
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -280,20 +281,20 @@ func TestBody_RequestWaits_IsNotKept(t *testing.T) {
 	done.Wait()
 }
 
-// Lists of a full group take memory before they are sent.
-func TestList_ManyAtOnce_AreRefusedSoon(t *testing.T) {
+// In a full cluster, lists use a lot of memory before they are sent.
+func TestList_TooManyConcurrent_RejectedQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
 		var asked atomic.Int64
-		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 			asked.Add(1)
 			<-goOn
-			return lease.Answer{}, locks.ReadInfo{Index: 1}, nil
+			return lease.QueryResult{}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		codes := make(chan int, 100)
 		for range cap(codes) {
-			go func() { codes <- ask(t, h, formRequest("GET", "/v1/locks", "")).StatusCode }()
+			go func() { codes <- doRequest(t, h, formRequest("GET", "/v1/locks", "")).StatusCode }()
 		}
 		synctest.Wait()
 		building := int(asked.Load())
@@ -312,29 +313,29 @@ func TestList_ManyAtOnce_AreRefusedSoon(t *testing.T) {
 	})
 }
 
-// Lists that wait for the group must not cut off clients that receive their answers.
-func TestInFlight_ListsWait_CutOffNobody(t *testing.T) {
+// Lists that are waiting for the cluster must not evict clients that are receiving their responses.
+func TestInFlight_PendingLists_EvictNoClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
 		large := holder
 		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
-		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-			if q.Kind == lease.QueryNames {
+		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+			if q.Kind == lease.QueryList {
 				<-goOn
-				return lease.Answer{}, locks.ReadInfo{Index: 1}, nil
+				return lease.QueryResult{}, locks.ReadInfo{Index: 1}, nil
 			}
-			return lease.Answer{Info: &lease.Info{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
+			return lease.QueryResult{Info: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		var all sync.WaitGroup
 		defer all.Wait()
 		for range 10 {
-			all.Go(func() { ask(t, h, formRequest("GET", "/v1/locks", "")) })
+			all.Go(func() { doRequest(t, h, formRequest("GET", "/v1/locks", "")) })
 		}
 		synctest.Wait()
 		var untaken atomic.Int64
 		for range 2 {
-			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64, 1),
+			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), pendingBytes: &untaken, started: make(chan int64, 1),
 				cut: make(chan struct{})}
 			all.Go(func() { h.ServeHTTP(w, w.get("/v1/locks/a")) })
 			synctest.Wait()
@@ -348,57 +349,57 @@ func TestInFlight_ListsWait_CutOffNobody(t *testing.T) {
 			}()
 		}
 		close(goOn)
-		time.Sleep(time.Second) // for the lists that wait for room
+		time.Sleep(time.Second) // for the lists that are waiting for memory
 	})
 }
 
-// halfSent is a client that does not send the end of its body.
-type halfSent struct {
+// stalledBodyWriter simulates a client that never sends the rest of its body.
+type stalledBodyWriter struct {
 	*httptest.ResponseRecorder
 	body *io.PipeReader
 }
 
-func (w halfSent) SetReadDeadline(time.Time) error {
-	time.AfterFunc(50*time.Millisecond, func() { w.body.CloseWithError(os.ErrDeadlineExceeded) }) // the processors are busy
+func (w stalledBodyWriter) SetReadDeadline(time.Time) error {
+	time.AfterFunc(50*time.Millisecond, func() { w.body.CloseWithError(os.ErrDeadlineExceeded) }) // simulate busy CPUs
 	return nil
 }
 
-// A client that announces large bodies and does not send them takes no room from others for long.
-func TestBody_LargeOnesHalfSent_MakeRoom(t *testing.T) {
+// A client that announces large bodies and never sends them cannot keep memory from others for long.
+func TestBody_StalledLargeUploads_AreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
 		var all sync.WaitGroup
 		defer all.Wait()
-		for range httpapi.MaxBodies / httpapi.MaxBodyBytes {
+		for range httpapi.BodyBudgetBytes / httpapi.MaxBodyBytes {
 			body, client := io.Pipe()
 			defer client.Close()
 			r := httptest.NewRequest("POST", "http://localhost/v1/locks/a", body)
 			r.ContentLength = httpapi.MaxBodyBytes
-			all.Go(func() { h.ServeHTTP(halfSent{httptest.NewRecorder(), body}, r) })
+			all.Go(func() { h.ServeHTTP(stalledBodyWriter{httptest.NewRecorder(), body}, r) })
 		}
 		synctest.Wait()
 		began := time.Now()
 		large := formRequest("POST", "/v1/locks/b", "metadata.k="+strings.Repeat("x", 4000)+strings.Repeat("&", 1000))
-		if resp := ask(t, h, large); resp.StatusCode != 201 || time.Since(began) > 2*time.Second {
+		if resp := doRequest(t, h, large); resp.StatusCode != 201 || time.Since(began) > 2*time.Second {
 			t.Errorf("status %d after %v", resp.StatusCode, time.Since(began))
 		}
 	})
 }
 
-// A stream keeps nothing but the encoded frame of a state while its client reads.
-func TestState_ClientsReadSlowly_TakeLittleMemory(t *testing.T) {
-	const streams, most = 40, 150 << 10 // bytes of each stream
-	state := stateOf(t, 4000, lease.Pair{Key: "k", Value: strings.Repeat("v", 100)})
-	h := httpapi.New(httpapi.Config{Node: subscribed(events.Delivery{State: state})}).Handler()
+// While its client reads, a stream retains only the encoded state frame.
+func TestState_SlowReaders_UseLittleMemory(t *testing.T) {
+	const streams, most = 40, 150 << 10 // bytes per stream
+	state := snapshotWithLocks(t, 4000, lease.Pair{Key: "k", Value: strings.Repeat("v", 100)})
+	h := httpapi.New(httpapi.Config{Node: nodeWithDeliveries(events.Delivery{State: state})}).Handler()
 	var untaken atomic.Int64
 	var done sync.WaitGroup
 	h.ServeHTTP(httptest.NewRecorder(), formRequest("GET", "/v1/events", ""))
 	before := heapInUse()
 	for range streams {
-		w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &untaken, begun: make(chan int64),
+		w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), pendingBytes: &untaken, started: make(chan int64),
 			cut: make(chan struct{})}
 		done.Go(func() { h.ServeHTTP(w, formRequest("GET", "/v1/events", "")) })
-		<-w.begun
+		<-w.started
 		defer func() { close(w.cut) }()
 	}
 	if took := (heapInUse() - before) / streams; took > most {
@@ -410,15 +411,15 @@ func TestState_ClientsReadSlowly_TakeLittleMemory(t *testing.T) {
 func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams = 360
-		state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-		h := httpapi.New(httpapi.Config{Node: subscribed(events.Delivery{State: state})}).Handler()
+		state := snapshotWithLocks(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+		h := httpapi.New(httpapi.Config{Node: nodeWithDeliveries(events.Delivery{State: state})}).Handler()
 		var unsent atomic.Int64
 		var done sync.WaitGroup
 		inMemory := make(chan int64, streams)
 		var clients []*stuckWriter
 		for range streams {
-			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), untaken: &unsent, begun: inMemory,
-				cut: make(chan struct{}), lingers: 100 * time.Millisecond}
+			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), pendingBytes: &unsent, started: inMemory,
+				cut: make(chan struct{}), lingerTime: 100 * time.Millisecond}
 			clients = append(clients, w)
 			done.Go(func() { h.ServeHTTP(w, w.get("/v1/events")) })
 		}
@@ -426,7 +427,7 @@ func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 		for range streams {
 			peak = max(peak, <-inMemory)
 		}
-		if limit := int64(2*httpapi.MaxInFlight + 1<<20); peak > limit {
+		if limit := int64(2*httpapi.MaxInFlightBytes + 1<<20); peak > limit {
 			t.Errorf("unsent frames took %d MiB, want at most %d MiB", peak>>20, limit>>20)
 		}
 		disconnectAll(clients)
@@ -453,10 +454,10 @@ func (w heapSampler) Write(b []byte) (int, error) {
 
 // The collector can fall behind on a busy machine. Here it never starts on its own.
 func TestBulkResponses_CollectorFallsBehind_HeapStaysBounded(t *testing.T) {
-	state := stateOf(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-	node := subscribed(events.Delivery{State: state})
-	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-		return state.Answer(q), locks.ReadInfo{Index: 1}, nil
+	state := snapshotWithLocks(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+	node := nodeWithDeliveries(events.Delivery{State: state})
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		return state.Query(q), locks.ReadInfo{Index: 1}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))

@@ -9,105 +9,105 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// livez reports that this process answers. It checks nothing else, so that a problem of the group
-// does not restart sidecars.
-func livez(q *call) *problem { return q.reply(api.Live{Live: true}) }
+// livez reports that the process is responsive. It checks nothing else, so that a cluster problem does not cause
+// sidecars to be restarted.
+func livez(req *request) *problem { return req.reply(api.Live{Live: true}) }
 
-// readyz reports whether this sidecar can grant locks. It succeeds during a lock outage, unless
-// quorum=1 is given. Otherwise an outage of locks would remove the application from its load balancer.
-// settled=1 is the brake of a rolling update: raftnode.Status says what it waits for.
-func readyz(q *call) *problem {
-	s := q.api.node.Status()
-	q.index(s.AppliedIndex)
+// readyz reports whether this sidecar can grant locks. Unless quorum=1 is given, it succeeds even during a cluster
+// outage, which would otherwise remove the application from its load balancer. The parameter settled=1 paces a
+// rolling update; see raftnode.Status for the conditions it waits for.
+func readyz(req *request) *problem {
+	s := req.api.node.Status()
+	req.setIndex(s.AppliedIndex)
 	switch {
 	case s.Draining:
 		return &problem{code: raftnode.Draining, detail: "this sidecar is stopping"}
 	case !s.Ready:
-		return &problem{code: raftnode.NotReady, detail: s.NotReady}
-	case q.v.yes.has(pSettled) && s.Unsettled != "":
-		return &problem{code: raftnode.NotReady, detail: "not settled yet: " + s.Unsettled}
+		return &problem{code: raftnode.NotReady, detail: s.NotReadyReason}
+	case req.params.trueFlags.has(pSettled) && s.RolloutBlocker != "":
+		return &problem{code: raftnode.NotReady, detail: "not settled yet: " + s.RolloutBlocker}
 	}
-	if q.v.yes.has(pQuorum) {
-		if err := q.api.node.Confirm(q.r.Context()); err != nil {
-			return q.failed(err)
+	if req.params.trueFlags.has(pQuorum) {
+		if err := req.api.node.Confirm(req.httpReq.Context()); err != nil {
+			return req.errToProblem(err)
 		}
 	}
-	return q.reply(api.Ready{Ready: true})
+	return req.reply(api.Ready{Ready: true})
 }
 
-// leaderHealth reports whether a candidate of this sidecar leads, for load balancers. It does not
-// ask other nodes. A sidecar that is cut off reports a failure before another candidate can lead.
-func leaderHealth(q *call) *problem {
-	token, validFor, leads := q.api.node.Leads(q.name)
+// leaderHealth reports to load balancers whether a candidate on this sidecar leads the election. It does not contact
+// other nodes. A partitioned sidecar starts failing the check before another candidate can become the leader.
+func leaderHealth(req *request) *problem {
+	token, validFor, leads := req.api.node.IsLeader(req.name)
 	if !leads {
 		return &problem{code: api.NotLeading}
 	}
-	return q.reply(&api.Leading{Name: q.name, Leading: true, Token: uint64(token), ValidFor: millis(validFor)})
+	return req.reply(&api.Leading{Name: req.name, Leading: true, Token: uint64(token), ValidFor: millis(validFor)})
 }
 
-func metricsPage(q *call) *problem {
-	if !q.key.ReachesAll() {
-		return q.outOfReach("metrics, which can name every lock")
+func metricsPage(req *request) *problem {
+	if !req.key.AllowsAllNames() {
+		return req.outOfScopeProblem("metrics, which can name every lock")
 	}
-	if q.api.config.MetricsHandler == nil {
-		return notFound(q)
+	if req.api.config.MetricsHandler == nil {
+		return notFound(req)
 	}
-	q.index(q.api.node.Index())
-	page := collector{q.gin.Writer, &q.out, http.StatusOK}
-	q.api.config.MetricsHandler.ServeHTTP(&page, q.r)
-	q.send(page.status, page.Header()["Content-Type"])
+	req.setIndex(req.api.node.Index())
+	page := responseBuffer{req.gin.Writer, &req.out, http.StatusOK}
+	req.api.config.MetricsHandler.ServeHTTP(&page, req.httpReq)
+	req.send(page.status, page.Header()["Content-Type"])
 	return nil
 }
 
-// collector keeps the answer of another handler, so that no client can delay the handler.
-type collector struct {
+// responseBuffer buffers another handler's response, so that a slow client cannot block that handler.
+type responseBuffer struct {
 	http.ResponseWriter
-	out    *encoder
+	out    *jsonBuffer
 	status int
 }
 
-func (c *collector) WriteHeader(status int)      { c.status = status }
-func (c *collector) Write(b []byte) (int, error) { return c.out.Write(b) }
+func (c *responseBuffer) WriteHeader(status int)      { c.status = status }
+func (c *responseBuffer) Write(b []byte) (int, error) { return c.out.Write(b) }
 
-func openapiPage(q *call) *problem {
-	q.out.b = append(q.out.b, api.OpenAPI()...)
-	q.send(http.StatusOK, []string{"application/yaml"})
+func openapiPage(req *request) *problem {
+	req.out.b = append(req.out.b, api.OpenAPI()...)
+	req.send(http.StatusOK, []string{"application/yaml"})
 	return nil
 }
 
-// indexPage lists all calls that can be made now, for people who do not know the API yet, and for clients
-// of a later release. It redirects browsers to /ui.
-func indexPage(q *call) *problem {
-	if accepts(q.r, "text/html") {
-		q.gin.Writer.Header()["Location"] = []string{"ui"}
-		q.send(http.StatusSeeOther, nil)
+// indexPage lists the currently available endpoints, for new users and for clients from a later release. It redirects
+// browsers to /ui.
+func indexPage(req *request) *problem {
+	if accepts(req.httpReq, "text/html") {
+		req.gin.Writer.Header()["Location"] = []string{"ui"}
+		req.send(http.StatusSeeOther, nil)
 		return nil
 	}
-	return q.reply(&api.Index{
-		Service: "sidelock", Version: q.api.config.Version, Node: q.api.nodeName[0], Docs: "/openapi.yaml",
-		Try: firstCurl(q),
-		Calls: convert(q.api.known(), func(r *route) api.Call {
-			return api.Call{Method: r.method, Path: pathParameter.ReplaceAllString(r.path, "{$1}"), Does: r.does,
-				Params: slices.DeleteFunc(r.params.names(), q.api.isLater)}
+	return req.reply(&api.Index{
+		Service: "sidelock", Version: req.api.config.Version, Node: req.api.nodeName[0], Docs: "/openapi.yaml",
+		Try: exampleCurl(req),
+		Calls: mapSlice(req.api.availableRoutes(), func(r *route) api.Call {
+			return api.Call{Method: r.method, Path: pathParameter.ReplaceAllString(r.path, "{$1}"), Does: r.description,
+				Params: slices.DeleteFunc(r.params.names(), req.api.needsHigherLevel)}
 		}),
 	})
 }
 
-// firstCurl returns a curl command that works on this listener. The user must insert the API key.
-func firstCurl(q *call) string {
+// exampleCurl returns a curl command that works on this listener. The user must fill in the API key.
+func exampleCurl(req *request) string {
 	scheme, key := "http", ""
-	if q.r.TLS != nil {
+	if req.httpReq.TLS != nil {
 		scheme = "https"
 	}
-	if q.keyed {
+	if req.keyRequired {
 		key = " -H 'Authorization: Bearer KEY'"
 	}
-	return "curl -d ttl=15s" + key + " " + scheme + "://" + q.r.Host + "/v1/locks/my-lock"
+	return "curl -d ttl=15s" + key + " " + scheme + "://" + req.httpReq.Host + "/v1/locks/my-lock"
 }
 
-// pathParameter matches a parameter in a path of gin.
+// pathParameter matches a parameter in a gin route pattern.
 var pathParameter = regexp.MustCompile(`[:*](\w+)`)
 
-func notFound(q *call) *problem { return &problem{code: api.NotFound} }
+func notFound(req *request) *problem { return &problem{code: api.NotFound} }
 
-func methodNotAllowed(q *call) *problem { return &problem{code: api.MethodNotAllowed} }
+func methodNotAllowed(req *request) *problem { return &problem{code: api.MethodNotAllowed} }

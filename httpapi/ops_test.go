@@ -13,11 +13,11 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-func TestDrainingRefusesOnlyWhatBeginsSomething(t *testing.T) {
+func TestDraining_RejectsOnlyNewWork(t *testing.T) {
 	node := newFakeNode()
 	node.status.Draining = true
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	lease := "lease=" + chosen // the node knows whether it has its place
+	lease := "lease=" + clientLeaseID // the node decides whether this lease already has a claim
 	for _, tc := range []struct {
 		method, target, body string
 		refused              bool
@@ -25,29 +25,29 @@ func TestDrainingRefusesOnlyWhatBeginsSomething(t *testing.T) {
 		{"POST", "/v1/locks/a", "", true}, {"POST", "/v1/locks/a", "wait=5s", true}, {"POST", "/v1/locks/a", lease, false},
 		{"POST", "/v1/elections/a", "", true}, {"POST", "/v1/leases", "", true},
 		{"PUT", "/v1/locks/a", lease, false}, {"DELETE", "/v1/locks/a", lease, false}, {"GET", "/v1/locks/a", "", false}, {"GET", "/v1/locks", "", false},
-		{"PUT", "/v1/elections/a", lease, false}, {"DELETE", "/v1/elections/a", lease, false}, {"PUT", "/v1/leases/" + chosen, "", false},
-		{"DELETE", "/v1/leases/" + chosen, "", false}, {"GET", "/v1/cluster", "", false}, {"GET", "/livez", "", false},
+		{"PUT", "/v1/elections/a", lease, false}, {"DELETE", "/v1/elections/a", lease, false}, {"PUT", "/v1/leases/" + clientLeaseID, "", false},
+		{"DELETE", "/v1/leases/" + clientLeaseID, "", false}, {"GET", "/v1/cluster", "", false}, {"GET", "/livez", "", false},
 	} {
 		before := node.proposed()
-		resp := ask(t, h, formRequest(tc.method, tc.target, tc.body))
+		resp := doRequest(t, h, formRequest(tc.method, tc.target, tc.body))
 		if !tc.refused {
 			if resp.StatusCode/100 != 2 {
 				t.Errorf("%s %s: %d", tc.method, tc.target, resp.StatusCode)
 			}
 			continue
 		}
-		if d := problemOf(t, resp); resp.StatusCode != 503 || d.Code != "draining" || node.proposed() != before {
+		if d := decodeProblem(t, resp); resp.StatusCode != 503 || d.Code != "draining" || node.proposed() != before {
 			t.Errorf("%s %s: %d %+v", tc.method, tc.target, resp.StatusCode, d)
 		}
 	}
 	node.status.Draining = false
-	if resp := ask(t, h, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
+	if resp := doRequest(t, h, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
 		t.Errorf("after draining: %d", resp.StatusCode)
 	}
 }
 
-func TestReadinessSurvivesALostMajorityUnlessAsked(t *testing.T) {
-	check(t)
+func TestReadyz_QuorumLost_FailsOnlyWithQuorumParam(t *testing.T) {
+	openAPIChecker(t)
 	synctest.Test(t, readiness)
 }
 
@@ -65,9 +65,9 @@ func readiness(t *testing.T) {
 		"no majority, not asked":  {func(n *fakeNode) { n.confirm = noQuorum }, "/readyz?quorum=0", 200, ""},
 		"no majority, asked":      {func(n *fakeNode) { n.confirm = noQuorum }, "/readyz?quorum=1", 503, "no_leader"},
 		"slow majority, asked":    {func(n *fakeNode) { n.confirm = func(context.Context) error { return context.DeadlineExceeded } }, "/readyz?quorum=true", 503, "no_quorum"},
-		"not joined":              {func(n *fakeNode) { n.status.Ready, n.status.NotReady = false, "not joined yet" }, "/readyz", 503, "not_ready"},
-		"not settled, not asked":  {func(n *fakeNode) { n.status.Unsettled = "n2 was lost" }, "/readyz", 200, ""},
-		"not settled, asked":      {func(n *fakeNode) { n.status.Unsettled = "n2 was lost" }, "/readyz?settled=1", 503, "not_ready"},
+		"not joined":              {func(n *fakeNode) { n.status.Ready, n.status.NotReadyReason = false, "not joined yet" }, "/readyz", 503, "not_ready"},
+		"not settled, not asked":  {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz", 200, ""},
+		"not settled, asked":      {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz?settled=1", 503, "not_ready"},
 		"settled":                 {func(*fakeNode) {}, "/readyz?settled=1", 200, ""},
 		"draining, though joined": {func(n *fakeNode) { n.status.Draining = true }, "/readyz", 503, "draining"},
 	} {
@@ -75,24 +75,24 @@ func readiness(t *testing.T) {
 		tc.change(node)
 		api := httpapi.New(httpapi.Config{Node: node})
 		for _, h := range []http.Handler{api.Handler(), api.OpsHandler()} {
-			resp := ask(t, h, formRequest("GET", tc.target, ""))
+			resp := doRequest(t, h, formRequest("GET", tc.target, ""))
 			if resp.StatusCode != tc.status {
 				t.Errorf("%s: %d", name, resp.StatusCode)
 			}
 			if tc.code != "" {
-				if d := problemOf(t, resp); d.Code != tc.code {
+				if d := decodeProblem(t, resp); d.Code != tc.code {
 					t.Errorf("%s: %+v", name, d)
 				}
 			}
 		}
-		if resp := ask(t, api.Handler(), formRequest("GET", "/livez", "")); resp.StatusCode != 200 {
+		if resp := doRequest(t, api.Handler(), formRequest("GET", "/livez", "")); resp.StatusCode != 200 {
 			t.Errorf("%s: not alive: %d", name, resp.StatusCode)
 		}
 	}
 }
 
 // HAProxy's `option httpchk` sends OPTIONS, and curl -I sends HEAD.
-func TestProbes_AnyReadingMethod_AnswerAlike(t *testing.T) {
+func TestProbes_AllReadMethods_RespondAlike(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: newFakeNode()})
 	for _, h := range []http.Handler{api.Handler(), api.OpsHandler()} {
 		for target, want := range map[string]int{"/livez": 200, "/readyz": 200, "/health/leader/none": 503} {
@@ -107,7 +107,7 @@ func TestProbes_AnyReadingMethod_AnswerAlike(t *testing.T) {
 	}
 }
 
-func TestOpsListenerServesProbesAloneForAnyHost(t *testing.T) {
+func TestOpsListener_ServesOnlyProbesForAnyHost(t *testing.T) {
 	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 		_, _ = io.WriteString(w, "up 1\n")
@@ -135,10 +135,10 @@ func TestOpsListenerServesProbesAloneForAnyHost(t *testing.T) {
 			t.Errorf("%s: %d", call, w.Code)
 		}
 	}
-	if resp := ask(t, api.Handler(), formRequest("GET", "/metrics", "")); resp.StatusCode != 200 {
+	if resp := doRequest(t, api.Handler(), formRequest("GET", "/metrics", "")); resp.StatusCode != 200 {
 		t.Errorf("/metrics on the API listener: %d", resp.StatusCode)
 	}
-	if resp := ask(t, httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(),
+	if resp := doRequest(t, httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(),
 		formRequest("GET", "/metrics", "")); resp.StatusCode != 404 {
 		t.Errorf("/metrics without a source: %d", resp.StatusCode)
 	}

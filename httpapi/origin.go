@@ -9,31 +9,30 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// guard refuses requests that a web page may have made. It needs two checks. With DNS rebinding a
-// request is same-origin, but its Host header shows the foreign name. A page of another origin may
-// use any Host, but Origin or Sec-Fetch-Site shows its origin. X-Forwarded-* and Forwarded are
-// ignored.
-type guard struct {
+// originChecker rejects requests that a web page may have made. Two checks are needed. With DNS rebinding, a request
+// is same-origin, but its Host header reveals the foreign name. A page from another origin may use any Host, but
+// Origin or Sec-Fetch-Site reveals its origin. The X-Forwarded-* and Forwarded headers are ignored.
+type originChecker struct {
 	hosts map[string]bool // lower case, without port
 }
 
-func newGuard(names []string) guard {
-	g := guard{hosts: map[string]bool{"localhost": true}}
+func newOriginChecker(names []string) originChecker {
+	g := originChecker{hosts: map[string]bool{"localhost": true}}
 	for _, n := range names {
 		g.hosts[strings.ToLower(n)] = true
 	}
 	return g
 }
 
-func (g guard) check(r *http.Request) *problem {
+func (g originChecker) check(r *http.Request) *problem {
 	if !g.hostAllowed(r.Host) {
 		return &problem{code: api.HostNotAllowed}
 	}
-	return sameOrigin(r)
+	return checkSameOrigin(r)
 }
 
-func sameOrigin(r *http.Request) *problem {
-	if crossOrigin(r) {
+func checkSameOrigin(r *http.Request) *problem {
+	if isCrossOrigin(r) {
 		return &problem{code: api.CrossOrigin}
 	}
 	return nil
@@ -41,7 +40,7 @@ func sameOrigin(r *http.Request) *problem {
 
 // hostAllowed checks the Host header without its port. IP literals are always allowed, because
 // rebinding needs a name. A trailing dot is never allowed.
-func (g guard) hostAllowed(host string) bool {
+func (g originChecker) hostAllowed(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
@@ -51,9 +50,9 @@ func (g guard) hostAllowed(host string) bool {
 
 var crossOriginProtection = http.NewCrossOriginProtection()
 
-// crossOrigin applies the rule of net/http, which allows all GET and HEAD requests. On /v1 they are
-// checked as well, because even a read would give data to a foreign page.
-func crossOrigin(r *http.Request) bool {
+// isCrossOrigin applies the cross-origin check of net/http. That check allows all GET and HEAD requests, but under
+// /v1 they are checked too, because even a read would leak data to a foreign page.
+func isCrossOrigin(r *http.Request) bool {
 	site, origin := r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	if len(site) == 0 && len(origin) == 0 {
 		return false // not a browser

@@ -10,16 +10,15 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// TestPipeline_WaiterIsReleased_SaysReason checks the reason, as in a hold stream. A client enters
-// the queue again after an expiry, and not after a release.
-func TestPipeline_WaiterIsReleased_SaysReason(t *testing.T) {
+// As in a hold stream, the reason matters: a client rejoins the queue after an expiry, but not after a release.
+func TestPipeline_WaiterReleased_ReportsReason(t *testing.T) {
 	n, hold := newFakeNode(), newFakeHold(waiting)
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
-		return hold, granted(c), nil
+	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		return hold, grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, "queued")
-	hold.become(func(s *locks.HoldState) { s.Standing, s.Lost = lease.Absent, "released" })
-	c.wantAnswer(1, 410, "code", "lease_ended", "reason", "released")
+	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, "queued")
+	hold.update(func(s *locks.HoldState) { s.ClaimState, s.Lost = lease.Absent, "released" })
+	c.wantResponse(1, 410, "code", "lease_ended", "reason", "released")
 }

@@ -28,12 +28,12 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// pipelineClient sends lines and reads answers through one connection.
+// pipelineClient sends requests and reads responses over one connection.
 type pipelineClient struct{ *streamClient }
 
 func openPipeline(t *testing.T, addr string, header ...string) pipelineClient {
 	t.Helper()
-	return pipelineClient{open(t, addr, "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n"+
+	return pipelineClient{dialStream(t, addr, "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n"+
 		strings.Join(append(header, ""), "\r\n")+"\r\n")}
 }
 
@@ -46,15 +46,15 @@ func (c pipelineClient) send(lines ...string) {
 	}
 }
 
-// end ends the body.
-func (c pipelineClient) end() { _, _ = io.WriteString(c.conn, "0\r\n\r\n") }
+// closeBody terminates the chunked request body.
+func (c pipelineClient) closeBody() { _, _ = io.WriteString(c.conn, "0\r\n\r\n") }
 
-// fields reads a line, checks it against the description, and returns its fields.
-func (c pipelineClient) fields() map[string]any {
+// readFields reads a line, validates it against openapi.yaml, and returns its fields.
+func (c pipelineClient) readFields() map[string]any {
 	c.t.Helper()
 	text := c.line()
 	request := &http.Request{Method: http.MethodPost, URL: &url.URL{Path: "/v1/pipeline"}}
-	if err := check(c.t).CheckFrame(request, c.resp, []byte(text)); err != nil {
+	if err := openAPIChecker(c.t).CheckFrame(request, c.resp, []byte(text)); err != nil {
 		c.t.Error(err)
 	}
 	var f map[string]any
@@ -64,10 +64,10 @@ func (c pipelineClient) fields() map[string]any {
 	return f
 }
 
-// wantAnswer reads a line and compares its id, and its status or event, and other fields.
-func (c pipelineClient) wantAnswer(id int, outcome any, fields ...any) {
+// wantResponse reads a line and checks its ID, its status or event, and any other given fields.
+func (c pipelineClient) wantResponse(id int, outcome any, fields ...any) {
 	c.t.Helper()
-	got := c.fields()
+	got := c.readFields()
 	key := "status"
 	if _, text := outcome.(string); text {
 		key = "event"
@@ -80,30 +80,30 @@ func (c pipelineClient) wantAnswer(id int, outcome any, fields ...any) {
 	}
 }
 
-func TestPipeline_EachCall_IsAnsweredLikePlainOne(t *testing.T) {
+func TestPipeline_EachOperation_MatchesUnaryResponse(t *testing.T) {
 	n := newFakeNode()
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"acquire","name":"order-7","ttl":"30s","lease":"` + chosen + `","metadata":{"a":"b"}}`)
-	c.wantAnswer(1, 201, "name", "order-7", "state", "held", "lease", chosen, "ttl_ms", 30000)
-	if got := n.last(t); got.Op != lease.OpAcquire || got.TTL != 30*time.Second || len(got.Metadata) != 1 {
+	c.send(`{"id":1,"do":"acquire","name":"order-7","ttl":"30s","lease":"` + clientLeaseID + `","metadata":{"a":"b"}}`)
+	c.wantResponse(1, 201, "name", "order-7", "state", "held", "lease", clientLeaseID, "ttl_ms", 30000)
+	if got := n.lastCommand(t); got.Op != lease.OpAcquire || got.TTL != 30*time.Second || len(got.Metadata) != 1 {
 		t.Errorf("%+v", got)
 	}
-	c.send(`{"name":"order-7","lease":"` + chosen + `","do":"renew","id":2}`)
-	c.wantAnswer(2, 200, "state", "held")
-	c.send(`{"id":3,"do":"release","name":"order-7","lease":"` + chosen + `","unused":true}`)
-	c.wantAnswer(3, 200, "state", "released")
-	if got := n.last(t); got.Op != lease.OpRelease || !got.Unused {
+	c.send(`{"name":"order-7","lease":"` + clientLeaseID + `","do":"renew","id":2}`)
+	c.wantResponse(2, 200, "state", "held")
+	c.send(`{"id":3,"do":"release","name":"order-7","lease":"` + clientLeaseID + `","unused":true}`)
+	c.wantResponse(3, 200, "state", "released")
+	if got := n.lastCommand(t); got.Op != lease.OpRelease || !got.NotStarted {
 		t.Errorf("%+v", got)
 	}
 	c.send(`{"id":4,"do":"cancel","call":1}`)
-	c.wantAnswer(4, 200, "found", false)
-	c.end()
+	c.wantResponse(4, 200, "found", false)
+	c.closeBody()
 	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
 		t.Errorf("after the end: %q %v", rest, err)
 	}
 }
 
-func TestPipeline_BadLine_IsRefusedAlone(t *testing.T) {
+func TestPipeline_InvalidLine_RejectsOnlyThatRequest(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: newFakeNode()}))
 	for _, tc := range []struct {
 		line, code, param string
@@ -132,28 +132,28 @@ func TestPipeline_BadLine_IsRefusedAlone(t *testing.T) {
 		if tc.code == "body_too_large" {
 			status = 413
 		}
-		c.wantAnswer(tc.id, status, want...)
+		c.wantResponse(tc.id, status, want...)
 	}
 	c.send(`{"id":6,"do":"acquire","name":"a"}`)
-	c.wantAnswer(6, 201)
+	c.wantResponse(6, 201)
 }
 
-// TestPipeline_FullOfWaiters_StillReleases: calls that wait or hold take no place of others.
+// Requests that wait for or hold a lock do not use up the slots of other requests.
 func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
 	n := newFakeNode()
-	n.until = func(ctx context.Context, over <-chan struct{}) (locks.Outcome, error) {
+	n.acquireUntil = func(ctx context.Context, over <-chan struct{}) (locks.TimedResult, error) {
 		select {
 		case <-over:
-			return locks.Outcome{Result: lease.Result{Code: lease.WaitTimeout}}, nil
+			return locks.TimedResult{Result: lease.Result{Code: lease.WaitTimeout}}, nil
 		case <-ctx.Done():
-			return locks.Outcome{}, ctx.Err()
+			return locks.TimedResult{}, ctx.Err()
 		}
 	}
-	counted := make(recorder, 100_000)
+	counted := make(fakeRecorder, 100_000)
 	api := httpapi.New(httpapi.Config{Node: n, Recorder: counted})
 	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
 	go func() {
-		for i := range httpapi.MaxWaitingCalls + 1 {
+		for i := range httpapi.MaxWaitingRequests + 1 {
 			line := fmt.Sprintf(`{"id":%d,"do":"acquire","name":"a","wait":"1h"}`, i+1)
 			if _, err := fmt.Fprintf(c.conn, "%x\r\n%s\n\r\n", len(line)+1, line); err != nil {
 				t.Error(err)
@@ -161,22 +161,22 @@ func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
 			}
 		}
 	}()
-	c.wantAnswer(httpapi.MaxWaitingCalls+1, 429, "code", "sidecar_full", "retry_after", 1)
-	if _, waiting, held := api.Pipelined(); waiting != httpapi.MaxWaitingCalls || held != 0 {
+	c.wantResponse(httpapi.MaxWaitingRequests+1, 429, "code", "sidecar_full", "retry_after", 1)
+	if _, waiting, held := api.PipelineStats(); waiting != httpapi.MaxWaitingRequests || held != 0 {
 		t.Errorf("%d calls wait, and %d locks are held", waiting, held)
 	}
-	c.send(`{"id":99999,"do":"release","name":"b","lease":"` + chosen + `"}`)
-	c.wantAnswer(99999, 200)
+	c.send(`{"id":99999,"do":"release","name":"b","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(99999, 200)
 	c.send(`{"id":7,"do":"acquire","name":"a","wait":"1h"}`)
-	c.wantAnswer(7, 429)
+	c.wantResponse(7, 429)
 	c.send(`{"id":99998,"do":"cancel","call":7}`)
-	answers := []map[string]any{c.fields(), c.fields()} // in any order
+	answers := []map[string]any{c.readFields(), c.readFields()} // in any order
 	slices.SortFunc(answers, func(a, b map[string]any) int { return int(a["id"].(float64) - b["id"].(float64)) })
 	if answers[0]["code"] != "wait_timeout" || answers[1]["found"] != true {
 		t.Errorf("%v", answers)
 	}
 	c.send(`{"id":7,"do":"acquire","name":"a","wait":"1h"}`, `{"id":7,"do":"acquire","name":"a","wait":"1h"}`)
-	c.wantAnswer(7, 429) // the limit comes first
+	c.wantResponse(7, 429) // the limit is checked first
 	c.conn.Close()
 	refusals := 0
 	for refusals < 3 {
@@ -185,30 +185,30 @@ func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
 		}
 	}
 	for {
-		if running, waiting, _ := api.Pipelined(); running == 0 && waiting == 0 && api.Streams() == 0 {
+		if running, waiting, _ := api.PipelineStats(); running == 0 && waiting == 0 && api.Streams() == 0 {
 			return
 		}
 		receive(t, counted)
 	}
 }
 
-// TestPipeline_ManyRunningCalls_ReadingPauses: and goes on when they end.
-func TestPipeline_ManyRunningCalls_ReadingPauses(t *testing.T) {
+// Reading pauses at the limit, and resumes when the running requests complete.
+func TestPipeline_TooManyRunning_AppliesBackpressure(t *testing.T) {
 	const calls = 3000
 	n, begun, goOn := newFakeNode(), make(chan struct{}, calls), make(chan struct{})
-	n.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 		begun <- struct{}{}
 		<-goOn
-		return granted(c), nil
+		return grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	go func() {
 		for i := range calls {
-			c.send(fmt.Sprintf(`{"id":%d,"do":"renew","name":"a","lease":"%s"}`, i+1, chosen))
+			c.send(fmt.Sprintf(`{"id":%d,"do":"renew","name":"a","lease":"%s"}`, i+1, clientLeaseID))
 		}
-		c.end()
+		c.closeBody()
 	}()
-	for range httpapi.MaxRunning {
+	for range httpapi.MaxRunningPerPipeline {
 		receive(t, begun)
 	}
 	if len(begun) > 0 {
@@ -217,7 +217,7 @@ func TestPipeline_ManyRunningCalls_ReadingPauses(t *testing.T) {
 	close(goOn)
 	seen := map[any]bool{}
 	for range calls {
-		f := c.fields()
+		f := c.readFields()
 		if f["status"] != 200.0 || seen[f["id"]] {
 			t.Fatalf("%v", f)
 		}
@@ -228,42 +228,41 @@ func TestPipeline_ManyRunningCalls_ReadingPauses(t *testing.T) {
 	}
 }
 
-// TestPipeline_ManyAcquiresRun_OthersAreRead: a client with many slow calls keeps the locks that it
-// has.
-func TestPipeline_ManyAcquiresRun_OthersAreRead(t *testing.T) {
+// A client with many slow requests must still be able to keep the locks that it holds.
+func TestPipeline_TooManyAcquires_StillReadsOtherRequests(t *testing.T) {
 	n, goOn := newFakeNode(), make(chan struct{})
-	n.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 		if c.Op == lease.OpAcquire {
 			<-goOn
 		}
-		return granted(c), nil
+		return grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	defer close(goOn)
-	for i := range httpapi.MaxRunning {
+	for i := range httpapi.MaxRunningPerPipeline {
 		c.send(fmt.Sprintf(`{"id":%d,"do":"acquire","name":"a"}`, i+1))
 	}
 	c.send(`{"id":1001,"do":"acquire","name":"a"}`)
-	c.wantAnswer(1001, 429, "code", "overloaded")
+	c.wantResponse(1001, 429, "code", "overloaded")
 	c.send(`{"id":1002,"do":"hold","name":"a"}`)
-	c.wantAnswer(1002, 429, "code", "overloaded")
+	c.wantResponse(1002, 429, "code", "overloaded")
 	c.send(`{"id":1003,"do":"alive"}`)
-	c.wantAnswer(1003, 200)
+	c.wantResponse(1003, 200)
 	c.send(`{"id":1004,"do":"cancel","call":1}`)
-	c.wantAnswer(1004, 200)
-	c.send(`{"id":1005,"do":"renew","name":"b","lease":"` + chosen + `"}`)
-	c.wantAnswer(1005, 200)
-	c.send(`{"id":1006,"do":"release","name":"b","lease":"` + chosen + `"}`)
-	c.wantAnswer(1006, 200)
+	c.wantResponse(1004, 200)
+	c.send(`{"id":1005,"do":"renew","name":"b","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1005, 200)
+	c.send(`{"id":1006,"do":"release","name":"b","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1006, 200)
 }
 
-// TestPipeline_GrantNotSent_IsWithdrawn: the client is gone before the answer.
+// The client disconnects before the response is sent.
 func TestPipeline_GrantNotSent_IsWithdrawn(t *testing.T) {
 	n, begun := newFakeNode(), make(chan lease.Command, 1)
-	n.do = func(ctx context.Context, c lease.Command) (locks.Outcome, error) {
+	n.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
 		begun <- c
 		<-ctx.Done()
-		return granted(c), nil
+		return grantedResult(c), nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})
 	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
@@ -277,80 +276,80 @@ func TestPipeline_GrantNotSent_IsWithdrawn(t *testing.T) {
 }
 
 func TestPipeline_GrantPastItsDeadline_IsNotSent(t *testing.T) {
-	n, clock := newFakeNode(), new(handClock)
-	n.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
-		out := granted(c)
+	n, clock := newFakeNode(), new(manualClock)
+	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+		out := grantedResult(c)
 		out.ValidFor = 0
 		return out, nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
-	c.send(`{"id":1,"do":"acquire","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, 504, "code", "outcome_unknown", "lease", chosen)
+	c.send(`{"id":1,"do":"acquire","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
 }
 
 func TestPipeline_HeldLock_FollowsItsLease(t *testing.T) {
-	h, clock := newFakeHold(waiting), new(handClock)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: holdNode(h), Clock: clock}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, "queued", "position", 2)
-	h.become(func(s *locks.HoldState) { s.Position = 1 })
-	c.wantAnswer(1, "queued", "position", 1)
-	h.become(func(s *locks.HoldState) { *s = holding })
-	c.wantAnswer(1, 201, "token", 17, "valid_for_ms", 14960)
+	h, clock := newFakeHold(waiting), new(manualClock)
+	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: clock}))
+	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, "queued", "position", 2)
+	h.update(func(s *locks.HoldState) { s.Position = 1 })
+	c.wantResponse(1, "queued", "position", 1)
+	h.update(func(s *locks.HoldState) { *s = holding })
+	c.wantResponse(1, 201, "token", 17, "valid_for_ms", 14960)
 	c.send(`{"id":2,"do":"alive"}`)
-	c.wantAnswer(2, 200, "holds", []any{map[string]any{"calls": []any{1}, "valid_for_ms": 14960}})
+	c.wantResponse(2, 200, "holds", []any{map[string]any{"calls": []any{1}, "valid_for_ms": 14960}})
 	clock.advance(time.Second)
 	c.send(`{"id":3,"do":"alive"}`)
-	c.wantAnswer(3, 200, "holds", []any{})
-	h.become(func(s *locks.HoldState) { s.ValidFor, s.Doubt = 7*time.Second, raftnode.NoQuorum })
-	c.wantAnswer(1, "jeopardy", "reason", "no_quorum")
-	h.become(func(s *locks.HoldState) { s.ValidFor, s.Doubt = 14*time.Second, lease.OK })
-	h.become(func(s *locks.HoldState) { s.Standing, s.Lost, s.Why = lease.Absent, "forced", "repairs" })
-	c.wantAnswer(1, "lost", "reason", "forced", "why", "repairs")
+	c.wantResponse(3, 200, "holds", []any{})
+	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 7*time.Second, raftnode.NoQuorum })
+	c.wantResponse(1, "jeopardy", "reason", "no_quorum")
+	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 14*time.Second, lease.OK })
+	h.update(func(s *locks.HoldState) { s.ClaimState, s.Lost, s.Message = lease.Absent, "forced", "repairs" })
+	c.wantResponse(1, "lost", "reason", "forced", "why", "repairs")
 	c.send(`{"id":4,"do":"cancel","call":1}`)
-	c.wantAnswer(4, 200, "found", false)
+	c.wantResponse(4, 200, "found", false)
 }
 
-func TestPipeline_Candidate_IsKeptLikeLock(t *testing.T) {
+func TestPipeline_Candidate_BehavesLikeLockHold(t *testing.T) {
 	h := newFakeHold(waiting)
-	n := holdNode(h)
+	n := nodeWithHold(h)
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"hold","kind":"election","name":"boss","value":"10.0.0.1:80","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, "queued", "position", 2)
-	if got := n.last(t); got.Space != lease.Elections || got.Name != "boss" || got.Value != "10.0.0.1:80" {
+	c.send(`{"id":1,"do":"hold","kind":"election","name":"boss","value":"10.0.0.1:80","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, "queued", "position", 2)
+	if got := n.lastCommand(t); got.Space != lease.Elections || got.Name != "boss" || got.Value != "10.0.0.1:80" {
 		t.Errorf("%+v", got)
 	}
-	h.become(func(s *locks.HoldState) { *s = holding })
-	c.wantAnswer(1, 201, "state", "leading", "token", 17)
-	c.send(`{"id":4,"do":"renew","kind":"election","name":"boss","lease":"` + chosen + `"}`) // without room to resume it
-	c.wantAnswer(4, 200, "state", "leading")
-	if got := n.last(t); got.Space != lease.Elections || got.Op != lease.OpRenew {
+	h.update(func(s *locks.HoldState) { *s = holding })
+	c.wantResponse(1, 201, "state", "leading", "token", 17)
+	c.send(`{"id":4,"do":"renew","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`) // as when there is no capacity to resume it
+	c.wantResponse(4, 200, "state", "leading")
+	if got := n.lastCommand(t); got.Space != lease.Elections || got.Op != lease.OpRenew {
 		t.Errorf("%+v", got)
 	}
-	c.send(`{"id":2,"do":"release","kind":"election","name":"boss","lease":"` + chosen + `"}`)
-	c.wantAnswer(2, 200, "state", "released")
-	if got := n.last(t); got.Space != lease.Elections || got.Op != lease.OpRelease {
+	c.send(`{"id":2,"do":"release","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(2, 200, "state", "released")
+	if got := n.lastCommand(t); got.Space != lease.Elections || got.Op != lease.OpRelease {
 		t.Errorf("%+v", got)
 	}
 	receive(t, h.ended)
 	for _, wrong := range []string{`"hold","kind":"election","names":["a"]`, `"acquire","kind":"election","name":"boss"`, `"hold","kind":"election","name":"boss","limit":2`,
 		`"hold","name":"a","value":"v"`, `"renew","kind":"election","name":"boss","value":"v"`, `"resume","name":"a"`} {
 		c.send(`{"id":3,"do":` + wrong + `}`)
-		c.wantAnswer(3, 400)
+		c.wantResponse(3, 400)
 	}
 }
 
-// TestPipeline_LinesResume_ShareOneCommand: after a restart of the sidecar, thousands of locks resume.
-func TestPipeline_LinesResume_ShareOneCommand(t *testing.T) {
-	n := holdNode(newFakeHold(holding))
+// After the sidecar restarts, clients resume thousands of locks.
+func TestPipeline_Resumes_AreBatched(t *testing.T) {
+	n := nodeWithHold(newFakeHold(holding))
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	var lines []string
 	for i := range 10 {
-		lines = append(lines, fmt.Sprintf(`{"id":%d,"do":"resume","name":"a","owner":"me","lease":"%s%d"}`, i+1, chosen, i))
+		lines = append(lines, fmt.Sprintf(`{"id":%d,"do":"resume","name":"a","owner":"me","lease":"%s%d"}`, i+1, clientLeaseID, i))
 	}
 	c.send(strings.Join(lines, "\n"))
 	for i := range lines {
-		if got := c.fields(); got["status"] != 201.0 || got["token"] != 17.0 {
+		if got := c.readFields(); got["status"] != 201.0 || got["token"] != 17.0 {
 			t.Errorf("answer %d: %v", i, got)
 		}
 	}
@@ -359,26 +358,26 @@ func TestPipeline_LinesResume_ShareOneCommand(t *testing.T) {
 	}
 }
 
-// TestPipeline_NoGroupYet_IsRefused: the client tries again until it can resume its locks.
-func TestPipeline_NoGroupYet_IsRefused(t *testing.T) {
+// The client retries until it can resume its locks.
+func TestPipeline_NotJoinedYet_IsRejected(t *testing.T) {
 	n := newFakeNode()
-	n.status = raftnode.Status{NotReady: "starting"}
+	n.status = raftnode.Status{NotReadyReason: "starting"}
 	if c := openPipeline(t, serve(t, httpapi.Config{Node: n})); c.resp.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("status %d", c.resp.StatusCode)
 	}
 }
 
-// TestPipeline_SidecarStops_AliveSaysSo: a client that knows other sidecars resumes its holds there.
-func TestPipeline_SidecarStops_AliveSaysSo(t *testing.T) {
+// A client that knows other sidecars resumes its holds on one of them.
+func TestPipeline_Draining_ReportedInKeepAlive(t *testing.T) {
 	n := newFakeNode()
 	n.status.Draining = true
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	c.send(`{"id":1,"do":"alive"}`)
-	c.wantAnswer(1, 200, "draining", true)
+	c.wantResponse(1, 200, "draining", true)
 }
 
-// TestPipeline_CallWaits_IsNeverSilentForLong: a load balancer would close the connection.
-func TestPipeline_CallWaits_IsNeverSilentForLong(t *testing.T) {
+// A load balancer would close an idle connection.
+func TestPipeline_RequestWaits_SendsKeepAlives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := simnet.New()
 		defer network.Close()
@@ -387,9 +386,9 @@ func TestPipeline_CallWaits_IsNeverSilentForLong(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := newFakeNode()
-		n.until = func(ctx context.Context, _ <-chan struct{}) (locks.Outcome, error) {
+		n.acquireUntil = func(ctx context.Context, _ <-chan struct{}) (locks.TimedResult, error) {
 			<-ctx.Done()
-			return locks.Outcome{}, ctx.Err()
+			return locks.TimedResult{}, ctx.Err()
 		}
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: n}).Handler(), nil, nil)
 		go func() { _ = s.Serve(l) }()
@@ -398,43 +397,43 @@ func TestPipeline_CallWaits_IsNeverSilentForLong(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := pipelineClient{begin(t, conn, "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")}
+		c := pipelineClient{startStream(t, conn, "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")}
 		c.send(`{"id":1,"do":"acquire","name":"a","wait":"10m"}`)
 		for range 10 {
 			if err := conn.SetReadDeadline(time.Now().Add(16 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
-			c.wantAnswer(0, "alive")
+			c.wantResponse(0, "alive")
 		}
 	})
 }
 
-// TestPipeline_NoPlaceInQueue_FreeLockIsGranted: the holder of a lock that thousands wait for may need another one.
-func TestPipeline_NoPlaceInQueue_FreeLockIsGranted(t *testing.T) {
+// The holder of a lock with thousands of waiters may need to acquire another lock.
+func TestPipeline_WaitLimitReached_FreeLockIsGranted(t *testing.T) {
 	n := newFakeNode()
-	n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.Outcome, error) {
+	n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
 		switch {
 		case c.Name == "free":
-			return newFakeHold(holding), granted(c), nil
+			return newFakeHold(holding), grantedResult(c), nil
 		case wait == 0:
-			return nil, locks.Outcome{Result: lease.Result{Code: lease.LockHeld}}, nil
+			return nil, locks.TimedResult{Result: lease.Result{Code: lease.LockHeld}}, nil
 		}
-		return newFakeHold(waiting), granted(c), nil
+		return newFakeHold(waiting), grantedResult(c), nil
 	}
 	addr := serve(t, httpapi.Config{Node: n})
 	c := openPipeline(t, addr)
-	for i := range httpapi.MaxWaitingCalls {
-		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"hot","lease":"%s%d"}`, i+1, chosen, i))
-		c.wantAnswer(i+1, "queued")
+	for i := range httpapi.MaxWaitingRequests {
+		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"hot","lease":"%s%d"}`, i+1, clientLeaseID, i))
+		c.wantResponse(i+1, "queued")
 	}
-	c.send(`{"id":9001,"do":"hold","name":"free","lease":"` + chosen + `free"}`)
-	c.wantAnswer(9001, 201)
-	c.send(`{"id":9002,"do":"hold","name":"hot","lease":"` + chosen + `hot"}`)
-	c.wantAnswer(9002, 429, "code", "sidecar_full")
+	c.send(`{"id":9001,"do":"hold","name":"free","lease":"` + clientLeaseID + `free"}`)
+	c.wantResponse(9001, 201)
+	c.send(`{"id":9002,"do":"hold","name":"hot","lease":"` + clientLeaseID + `hot"}`)
+	c.wantResponse(9002, 429, "code", "sidecar_full")
 }
 
-// TestPipeline_EndOfHold_DependsOnWhoEndsIt has the rules of ADR 10.
-func TestPipeline_EndOfHold_DependsOnWhoEndsIt(t *testing.T) {
+// This test covers the rules of ADR 10.
+func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 	for what, tc := range map[string]struct {
 		end  func(*testing.T, pipelineClient, *fakeNode)
 		want string
@@ -448,28 +447,28 @@ func TestPipeline_EndOfHold_DependsOnWhoEndsIt(t *testing.T) {
 			c.conn.Close()
 		}, "by client, told true, latest true"},
 		"closed after the last line": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
-			c.end()
+			c.closeBody()
 			c.conn.Close()
 		}, "by client, told true, latest true"},
-		"the sidecar stops": {func(_ *testing.T, _ pipelineClient, n *fakeNode) { close(n.ending) },
+		"the sidecar stops": {func(_ *testing.T, _ pipelineClient, n *fakeNode) { close(n.shutdown) },
 			"by sidecar, told true, latest true"},
 		"cancelled": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
 			c.send(`{"id":2,"do":"cancel","call":1}`)
-			c.wantAnswer(1, "lost", "reason", "disconnected")
-			c.wantAnswer(2, 200, "found", true)
+			c.wantResponse(1, "lost", "reason", "disconnected")
+			c.wantResponse(2, 200, "found", true)
 		}, "by client, told true, latest true"},
 		"released": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
-			c.send(`{"id":2,"do":"release","name":"a","lease":"` + chosen + `"}`)
-			c.wantAnswer(2, 200)
+			c.send(`{"id":2,"do":"release","name":"a","lease":"` + clientLeaseID + `"}`)
+			c.wantResponse(2, 200)
 		}, "released"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			h := newFakeHold(holding)
-			n := holdNode(h)
-			n.ending = make(chan struct{})
+			n := nodeWithHold(h)
+			n.shutdown = make(chan struct{})
 			c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-			c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-			c.wantAnswer(1, 201)
+			c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+			c.wantResponse(1, 201)
 			tc.end(t, c, n)
 			if got := receive(t, h.ended); got != tc.want {
 				t.Errorf("ended %s, not %s", got, tc.want)
@@ -478,30 +477,29 @@ func TestPipeline_EndOfHold_DependsOnWhoEndsIt(t *testing.T) {
 	}
 }
 
-// TestPipeline_LoadBalancerEndsIt_WaiterKeepsPlace: the client repeats the call with the same lease.
-func TestPipeline_LoadBalancerEndsIt_WaiterKeepsPlace(t *testing.T) {
+// The client retries the request with the same lease.
+func TestPipeline_ClosedByLoadBalancer_WaiterStaysQueued(t *testing.T) {
 	h := newFakeHold(waiting)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: holdNode(h)}), "X-Forwarded-For: 10.0.0.7")
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, "queued")
+	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), "X-Forwarded-For: 10.0.0.7")
+	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, "queued")
 	c.conn.Close()
 	if got, want := receive(t, h.ended), "by sidecar, told false, latest false"; got != want {
 		t.Errorf("ended %s, not %s", got, want)
 	}
 }
 
-// TestPipeline_ClientGoneBeforeGrant_CountsForItsCallAlone: the client may have asked again since, and the log may have
-// that attempt before this one.
-func TestPipeline_ClientGoneBeforeGrant_CountsForItsCallAlone(t *testing.T) {
+// The client may have retried in the meantime, and the retry may precede this request in the log.
+func TestPipeline_DisconnectBeforeGrant_WithdrawsOnlyOwnRequest(t *testing.T) {
 	for _, state := range []locks.HoldState{waiting, holding} {
 		n, h, begun := newFakeNode(), newFakeHold(state), make(chan lease.Command, 1)
-		n.hold = func(ctx context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
+		n.hold = func(ctx context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 			begun <- c
 			<-ctx.Done()
-			return h, granted(c), nil
+			return h, grantedResult(c), nil
 		}
 		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-		c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
+		c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 		receive(t, begun)
 		c.conn.Close()
 		if got, want := receive(t, h.ended), "by client, told false, latest false"; got != want {
@@ -510,34 +508,33 @@ func TestPipeline_ClientGoneBeforeGrant_CountsForItsCallAlone(t *testing.T) {
 	}
 }
 
-// slowHold is a hold that takes as long to leave as without a Raft leader.
+// slowHold is a hold that takes as long to close as it would without a Raft leader.
 type slowHold struct {
 	*fakeHold
 	ended *atomic.Int64
 }
 
-func (h slowHold) End(locks.Ending) { <-time.After(time.Second); h.ended.Add(1) }
-func (h slowHold) Released()        { h.ended.Add(1) }
+func (h slowHold) Close(locks.CloseOptions) { <-time.After(time.Second); h.ended.Add(1) }
+func (h slowHold) MarkReleased()            { h.ended.Add(1) }
 
-// TestPipeline_SidecarStopsWithoutLeader_EndsSoon: and the room for held locks is free at once, for
-// the pipeline that resumes them.
-func TestPipeline_SidecarStopsWithoutLeader_EndsSoon(t *testing.T) {
+// The slots for held locks are also freed immediately, for the pipeline that resumes them.
+func TestPipeline_ShutdownWithoutLeader_ClosesQuickly(t *testing.T) {
 	const holds = 1000
 	n, ended := newFakeNode(), new(atomic.Int64)
-	n.ending = make(chan struct{})
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
-		return slowHold{newFakeHold(holding), ended}, granted(c), nil
+	n.shutdown = make(chan struct{})
+	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		return slowHold{newFakeHold(holding), ended}, grantedResult(c), nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})
 	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
 	for i := range holds {
 		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"order-%[1]d"}`, i+1))
-		c.wantAnswer(i+1, 201)
+		c.wantResponse(i+1, 201)
 	}
 	began := time.Now()
-	close(n.ending)
+	close(n.shutdown)
 	for {
-		if _, _, held := api.Pipelined(); held == 0 {
+		if _, _, held := api.PipelineStats(); held == 0 {
 			break
 		}
 		runtime.Gosched()
@@ -553,14 +550,14 @@ func TestPipeline_SidecarStopsWithoutLeader_EndsSoon(t *testing.T) {
 	}
 }
 
-func TestPipeline_SidecarStops_LeavesPlaceInQueue(t *testing.T) {
+func TestPipeline_Shutdown_WaiterStaysQueued(t *testing.T) {
 	h := newFakeHold(waiting)
-	n := holdNode(h)
-	n.ending = make(chan struct{})
+	n := nodeWithHold(h)
+	n.shutdown = make(chan struct{})
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	c.send(`{"id":1,"do":"hold","name":"a"}`)
-	c.wantAnswer(1, "queued")
-	close(n.ending)
+	c.wantResponse(1, "queued")
+	close(n.shutdown)
 	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
 		t.Errorf("ended %s", got)
 	}
@@ -569,7 +566,7 @@ func TestPipeline_SidecarStops_LeavesPlaceInQueue(t *testing.T) {
 	}
 }
 
-// TestPipeline_TooManyConnections_StaysOpen: it is not idle, although its body has not ended.
+// A pipeline does not count as idle, even though its request body is incomplete.
 func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: newFakeNode()})
 	addr := serveHandler(t, api.Handler(), admission.NewConnLimit(2, slog.New(slog.DiscardHandler)))
@@ -581,15 +578,15 @@ func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
 		}
 		defer other.Close()
 		_, _ = io.WriteString(other, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		_, _ = other.Read(make([]byte, 1)) // it is answered, or closed to make room
+		_, _ = other.Read(make([]byte, 1)) // it either gets a response or is evicted
 	}
 	c.send(`{"id":1,"do":"acquire","name":"a"}`)
-	c.wantAnswer(1, 201)
+	c.wantResponse(1, 201)
 }
 
-func TestPipeline_KeyRevoked_EndsAndReleasesNothing(t *testing.T) {
-	ring, h := ringOf(t, apitest.KeysFile), newFakeHold(holding)
-	addr := serve(t, httpapi.Config{Node: holdNode(h), Keys: ring})
+func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
+	ring, h := newKeyring(t, apitest.KeysFile), newFakeHold(holding)
+	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: ring})
 	c := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamKey)
 	c.send(`{"id":1,"do":"hold","name":"team-a"}`, `{"id":2,"do":"acquire","name":"another"}`)
 	answers := []string{c.line(), c.line()}
@@ -597,7 +594,7 @@ func TestPipeline_KeyRevoked_EndsAndReleasesNothing(t *testing.T) {
 		!strings.Contains(all, `"id":2,"status":403`) {
 		t.Errorf("%s", all)
 	}
-	load(t, ring, fileWithout(t, "team"))
+	loadKeys(t, ring, keysFileWithout(t, "team"))
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
 		t.Errorf("ended %s", got)
 	}
@@ -610,87 +607,86 @@ func TestPipeline_KeyRevoked_EndsAndReleasesNothing(t *testing.T) {
 	}
 }
 
-// TestPipeline_SameLeaseAgain_LatestCallHolds: the end of the first call must not free the lock.
-func TestPipeline_SameLeaseAgain_LatestCallHolds(t *testing.T) {
+// Closing the first request must not release the lock.
+func TestPipeline_SameLeaseAgain_LatestRequestHolds(t *testing.T) {
 	first, second := newFakeHold(waiting), newFakeHold(waiting)
 	n, holds := newFakeNode(), make(chan *fakeHold, 2)
 	holds <- first
 	holds <- second
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
-		return <-holds, granted(c), nil
+	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		return <-holds, grantedResult(c), nil
 	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: new(handClock)}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, "queued")
-	c.send(`{"id":2,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(2, "queued")
-	c.wantAnswer(1, 504, "code", "outcome_unknown")
+	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: new(manualClock)}))
+	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, "queued")
+	c.send(`{"id":2,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(2, "queued")
+	c.wantResponse(1, 504, "code", "outcome_unknown")
 	if got := receive(t, first.ended); got != "by client, told false, latest true" {
 		t.Errorf("the first one ended %s", got)
 	}
-	first.become(func(s *locks.HoldState) { *s = holding })
-	second.become(func(s *locks.HoldState) { *s = holding })
-	c.wantAnswer(2, 201)
+	first.update(func(s *locks.HoldState) { *s = holding })
+	second.update(func(s *locks.HoldState) { *s = holding })
+	c.wantResponse(2, 201)
 	c.send(`{"id":3,"do":"alive"}`)
-	c.wantAnswer(3, 200, "holds", []any{map[string]any{"calls": []any{2}, "valid_for_ms": 14960}})
+	c.wantResponse(3, 200, "holds", []any{map[string]any{"calls": []any{2}, "valid_for_ms": 14960}})
 	if len(second.ended) > 0 {
 		t.Errorf("the second one ended %s", <-second.ended)
 	}
 }
 
-// TestPipeline_EarlierCallSettlesLast_LatestCallHolds: the group may answer in another order.
-func TestPipeline_EarlierCallSettlesLast_LatestCallHolds(t *testing.T) {
+// The cluster may complete the requests out of order.
+func TestPipeline_OutOfOrderCompletion_LatestRequestHolds(t *testing.T) {
 	first, second := newFakeHold(holding), newFakeHold(holding)
 	n, goOn := newFakeNode(), make(chan struct{})
-	n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.Outcome, error) {
+	n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
 		if wait == time.Minute {
 			<-goOn
-			return first, granted(c), nil
+			return first, grantedResult(c), nil
 		}
-		return second, granted(c), nil
+		return second, grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"hold","name":"a","wait":"1m","lease":"`+chosen+`"}`,
-		`{"id":2,"do":"hold","name":"a","lease":"`+chosen+`"}`)
-	c.wantAnswer(2, 201)
+	c.send(`{"id":1,"do":"hold","name":"a","wait":"1m","lease":"`+clientLeaseID+`"}`,
+		`{"id":2,"do":"hold","name":"a","lease":"`+clientLeaseID+`"}`)
+	c.wantResponse(2, 201)
 	close(goOn)
-	c.wantAnswer(1, 504, "code", "outcome_unknown")
+	c.wantResponse(1, 504, "code", "outcome_unknown")
 	receive(t, first.ended)
 	if len(second.ended) > 0 {
 		t.Errorf("the second one ended %s", <-second.ended)
 	}
 }
 
-// TestPipeline_HoldCancelled_IsAnsweredAfterItsLeaseLeft: the client may use the lease for another lock then.
-func TestPipeline_HoldCancelled_IsAnsweredAfterItsLeaseLeft(t *testing.T) {
+// Once it has the response, the client may use the lease for another lock.
+func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
 	h := newFakeHold(waiting)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: holdNode(h)}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, "queued")
+	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
+	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, "queued")
 	c.send(`{"id":2,"do":"cancel","call":1}`)
-	c.wantAnswer(2, 200, "found", true) // the next answer about call 1 is below
+	c.wantResponse(2, 200, "found", true) // the next response for request 1 is checked below
 	if got := receive(t, h.ended); got != "no longer waiting" {
 		t.Errorf("ended %s", got)
 	}
-	h.become(func(s *locks.HoldState) { s.Standing, s.Lost = lease.Absent, locks.WaitOver })
-	c.wantAnswer(1, 423, "code", "wait_timeout")
+	h.update(func(s *locks.HoldState) { s.ClaimState, s.Lost = lease.Absent, locks.WaitTimeout })
+	c.wantResponse(1, 423, "code", "wait_timeout")
 }
 
-// TestPipeline_OtherConnectionWaits_CallIsAnswered: the wait of this call is over, and its lease
-// waits on.
-func TestPipeline_OtherConnectionWaits_CallIsAnswered(t *testing.T) {
+// This request stops waiting, but its lease stays in the queue.
+func TestPipeline_SupersededByOtherConnection_Responds(t *testing.T) {
 	h := newFakeHold(waiting)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: holdNode(h)}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + chosen + `"}`)
-	c.wantAnswer(1, "queued")
-	h.become(func(s *locks.HoldState) { s.Closing = true })
-	c.wantAnswer(1, 504, "code", "outcome_unknown", "lease", chosen)
+	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
+	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, "queued")
+	h.update(func(s *locks.HoldState) { s.Closing = true })
+	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
 	if got := receive(t, h.ended); !strings.HasPrefix(got, "by sidecar, told false") {
 		t.Errorf("ended %s", got)
 	}
 }
 
-// pausedHold is a hold whose state takes a while to get.
+// pausedHold is a hold whose State method blocks for a while.
 type pausedHold struct {
 	*fakeHold
 	pause func(locks.HoldState)
@@ -702,56 +698,55 @@ func (h pausedHold) State() locks.HoldState {
 	return now
 }
 
-// TestPipeline_AliveDuringPause_CountsFromQuestion: the sidecar is paused while it looks at its
-// holds, and the client asks meanwhile.
-func TestPipeline_AliveDuringPause_CountsFromQuestion(t *testing.T) {
+// The sidecar is paused while it checks its holds, and the client sends a keepalive during the pause.
+func TestPipeline_KeepAliveDuringPause_CountsFromRequest(t *testing.T) {
 	const pause, left = 5 * time.Second, 7400 * time.Millisecond
-	clock, n := new(handClock), newFakeNode()
+	clock, n := new(manualClock), newFakeNode()
 	paused, goOn, read := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
 	h := newFakeHold(holding)
-	h.now.ValidFor = h.now.TTL/2 + time.Millisecond // so that the sidecar looks at it soon
+	h.now.ValidFor = h.now.TTL/2 + time.Millisecond // so that the sidecar checks it soon
 	var once sync.Once
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
+	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 		return pausedHold{h, func(now locks.HoldState) {
 			if now.ValidFor == left {
 				once.Do(func() { close(paused); <-goOn })
 			}
-		}}, granted(c), nil
+		}}, grantedResult(c), nil
 	}
-	n.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 		read <- struct{}{}
-		return granted(c), nil
+		return grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
 	c.send(`{"id":1,"do":"hold","name":"a"}`)
-	c.wantAnswer(1, 201)
+	c.wantResponse(1, 201)
 	h.mu.Lock()
 	h.now.ValidFor = left
 	h.mu.Unlock()
 	receive(t, paused)
 	clock.advance(pause)
-	c.send(`{"id":2,"do":"alive"}`, `{"id":3,"do":"renew","name":"b","lease":"`+chosen+`"}`)
-	receive(t, read) // so the line before it was read, too
+	c.send(`{"id":2,"do":"alive"}`, `{"id":3,"do":"renew","name":"b","lease":"`+clientLeaseID+`"}`)
+	receive(t, read) // so the preceding line has been read too
 	close(goOn)
-	c.wantAnswer(1, "jeopardy")
-	c.wantAnswer(2, 200, "holds", []any{map[string]any{"calls": []any{1}, "valid_for_ms": (left - pause).Milliseconds()}})
+	c.wantResponse(1, "jeopardy")
+	c.wantResponse(2, 200, "holds", []any{map[string]any{"calls": []any{1}, "valid_for_ms": (left - pause).Milliseconds()}})
 }
 
-// TestPipeline_NeverAskedAlive_ForgetsEndedHolds: a client with short locks need not ask.
-func TestPipeline_NeverAskedAlive_ForgetsEndedHolds(t *testing.T) {
+// A client that holds locks only briefly does not need to send keepalives.
+func TestPipeline_NoKeepAlives_ForgetsClosedHolds(t *testing.T) {
 	const calls = 200
 	n, made := newFakeNode(), make(chan weak.Pointer[fakeHold], calls)
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
+	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 		h := newFakeHold(holding)
 		made <- weak.Make(h)
-		return pausedHold{h, func(locks.HoldState) {}}, granted(c), nil
+		return pausedHold{h, func(locks.HoldState) {}}, grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	for i := range calls {
-		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"a","lease":"%s"}`, 2*i+1, chosen))
-		c.wantAnswer(2*i+1, 201)
-		c.send(fmt.Sprintf(`{"id":%d,"do":"release","name":"a","lease":"%s"}`, 2*i+2, chosen))
-		c.wantAnswer(2*i+2, 200)
+		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"a","lease":"%s"}`, 2*i+1, clientLeaseID))
+		c.wantResponse(2*i+1, 201)
+		c.send(fmt.Sprintf(`{"id":%d,"do":"release","name":"a","lease":"%s"}`, 2*i+2, clientLeaseID))
+		c.wantResponse(2*i+2, 200)
 	}
 	runtime.GC()
 	left := 0

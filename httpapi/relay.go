@@ -10,30 +10,29 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// An agent has no replica, so it relays the event stream of a member. The connection uses the peer
-// port. The member sends the stream in the format for the client, and the agent does not change it.
-// If the member stops, the stream ends and the client resumes it.
+// A proxy node has no replica, so it relays a member's event stream over the peer port. The member sends the stream
+// in the client's format, and the proxy copies it unchanged. If the member stops, the stream is closed and the client
+// resumes it.
 
-// scopeHeader limits a relayed stream to the names that the client's API key covers. There is one
-// header for each prefix of the key, and none if the key covers every name. So do not rename it, and do
-// not limit a stream by another header: a member of an earlier release would send every name.
+// scopeHeader limits a relayed stream to the names that the client's API key covers. It is sent once for each of the
+// key's prefixes, and omitted if the key covers every name. Do not rename it or restrict streams with a different
+// header: a member running an earlier release would then send every name.
 const scopeHeader = "Sidelock-Scope"
 
-// relayEvents sends the event stream of a member to the client. It tries members for at most
-// RequestTimeout.
-func relayEvents(q *call, ctx context.Context) *problem {
+// relayEvents relays a member's event stream to the client. It tries the members in turn for at most RequestTimeout.
+func relayEvents(req *request, ctx context.Context) *problem {
 	p := &problem{code: raftnode.NotReady,
 		detail: "this sidecar is an agent, and no member of the group could be reached that sends it events; ask another sidecar, or again shortly"}
-	end := time.Now().Add(RequestTimeout)
-	for _, member := range q.api.node.EventMembers() {
-		limit := min(relayAnswer, time.Until(end))
-		if limit <= 0 {
+	deadline := time.Now().Add(RequestTimeout)
+	for _, member := range req.api.node.EventSources() {
+		timeout := min(relayResponseTimeout, time.Until(deadline))
+		if timeout <= 0 {
 			break
 		}
-		status, err := relay(q, ctx, member, time.Now().Add(limit))
+		status, err := relayFrom(req, ctx, member, time.Now().Add(timeout))
 		switch {
 		case err != nil:
-			q.api.log.Debug("a member sends no events", "member", member, "err", err)
+			req.api.log.Debug("a member sends no events", "member", member, "err", err)
 		case status == http.StatusOK:
 			return nil
 		case status == http.StatusTooManyRequests:
@@ -44,20 +43,21 @@ func relayEvents(q *call, ctx context.Context) *problem {
 	return p
 }
 
-// relay forwards the client's request to a member, which must begin to answer before a time. If the answer is a
-// stream, relay copies it to the client until one of them ends it, ctx ends, or the member is silent for too long.
-func relay(q *call, ctx context.Context, member string, before time.Time) (status int, err error) {
-	dialing, cancel := context.WithDeadline(ctx, before)
+// relayFrom forwards the client's request to a member, which must start responding before deadline. If the response
+// is a stream, relayFrom copies it to the client until either side closes it, ctx is done, or the stream is idle for
+// too long.
+func relayFrom(req *request, ctx context.Context, member string, deadline time.Time) (status int, err error) {
+	dialCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	conn, err := q.api.node.DialEvents(dialing, member)
+	conn, err := req.api.node.DialEvents(dialCtx, member)
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(before) // if it fails, so does what follows
-	r := &http.Request{Method: q.r.Method, URL: q.r.URL, Host: "member", Header: http.Header{
-		"Accept": q.r.Header["Accept"], lastEventHeader: q.r.Header[lastEventHeader], scopeHeader: q.key.Scope()}}
+	_ = conn.SetDeadline(deadline) // if it fails, so does what follows
+	r := &http.Request{Method: req.httpReq.Method, URL: req.httpReq.URL, Host: "member", Header: http.Header{
+		"Accept": req.httpReq.Header["Accept"], lastEventHeader: req.httpReq.Header[lastEventHeader], scopeHeader: req.key.Scope()}}
 	if err := r.Write(conn); err != nil {
 		return 0, err
 	}
@@ -69,11 +69,11 @@ func relay(q *call, ctx context.Context, member string, before time.Time) (statu
 		return resp.StatusCode, nil
 	}
 	index, _ := strconv.ParseUint(resp.Header.Get(indexHeader), 10, 64)
-	q.stream(index)
-	for buf := make([]byte, relayBuffer); ; {
-		_ = conn.SetDeadline(time.Now().Add(relaySilence))
+	req.openStream(index)
+	for buf := make([]byte, relayBufferSize); ; {
+		_ = conn.SetDeadline(time.Now().Add(relayIdleTimeout))
 		n, err := resp.Body.Read(buf)
-		if n > 0 && q.write(buf[:n], StreamWrite) != nil || err != nil {
+		if n > 0 && req.write(buf[:n], StreamWriteTimeout) != nil || err != nil {
 			return resp.StatusCode, nil
 		}
 	}

@@ -19,10 +19,10 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// newAgent returns a node without a replica. dial connects it to its members.
-func newAgent(dial func(ctx context.Context, member string) (net.Conn, error), members ...string) *fakeNode {
+// newProxyNode returns a node without a replica. dial connects it to the members.
+func newProxyNode(dial func(ctx context.Context, member string) (net.Conn, error), members ...string) *fakeNode {
 	n := newFakeNode()
-	n.status.Role = raftnode.Agent
+	n.status.Role = raftnode.Proxy
 	n.members, n.dial = members, dial
 	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 		return nil, raftnode.ErrNoReplica
@@ -30,11 +30,11 @@ func newAgent(dial func(ctx context.Context, member string) (net.Conn, error), m
 	return n
 }
 
-// agentOf returns an agent that relays the events of a member over a real connection.
-func agentOf(t *testing.T, member *fakeNode) *fakeNode {
+// proxyFor returns a proxy node that relays a member's events over a real connection.
+func proxyFor(t *testing.T, member *fakeNode) *fakeNode {
 	s := httptest.NewServer(httpapi.New(httpapi.Config{Node: member}).PeerHandler())
 	t.Cleanup(s.Close)
-	return newAgent(func(ctx context.Context, member string) (net.Conn, error) {
+	return newProxyNode(func(ctx context.Context, member string) (net.Conn, error) {
 		if member == "gone" {
 			return nil, errors.New("no route to host")
 		}
@@ -51,23 +51,23 @@ func getEvents(n *fakeNode, header ...string) *httptest.ResponseRecorder {
 	return w
 }
 
-func TestEvents_Agent_AnswersAsMember(t *testing.T) {
+func TestEvents_Proxy_RespondsLikeMember(t *testing.T) {
 	for _, accept := range []string{"*/*", "text/event-stream"} {
 		var after atomic.Pointer[events.ID]
 		event := events.Event{ID: events.ID{Index: 915, Ordinal: 1},
 			Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Owner: "o", Token: 5}}
-		member := subscribed(events.Delivery{State: stateOf(t, 3000), ID: events.ID{Index: 914}},
+		member := nodeWithDeliveries(events.Delivery{State: snapshotWithLocks(t, 3000), ID: events.ID{Index: 914}},
 			events.Delivery{Events: []events.Event{event}})
 		inner := member.subscribe
 		member.subscribe = func(ctx context.Context, id *events.ID, f events.Filter) (events.Subscription, error) {
 			after.Store(id)
 			return inner(ctx, id, f)
 		}
-		got := getEvents(agentOf(t, member), "Accept", accept, "Last-Event-Id", "913.1")
+		got := getEvents(proxyFor(t, member), "Accept", accept, "Last-Event-Id", "913.1")
 		if id := after.Load(); id == nil || id.String() != "913.1" {
 			t.Errorf("the member resumes after %v", id)
 		}
-		want := getEvents(subscribed(events.Delivery{State: stateOf(t, 3000), ID: events.ID{Index: 914}},
+		want := getEvents(nodeWithDeliveries(events.Delivery{State: snapshotWithLocks(t, 3000), ID: events.ID{Index: 914}},
 			events.Delivery{Events: []events.Event{event}}), "Accept", accept)
 		if got.Code != 200 || got.Body.String() != want.Body.String() || !strings.Contains(got.Body.String(), `"915.1"`) {
 			t.Errorf("%s: the agent answers %d with %d bytes, the member with %d", accept, got.Code, got.Body.Len(),
@@ -81,7 +81,7 @@ func TestEvents_Agent_AnswersAsMember(t *testing.T) {
 	}
 }
 
-func TestEvents_AgentWithoutMember_SaysWhatToDo(t *testing.T) {
+func TestEvents_ProxyWithoutMember_ReturnsHint(t *testing.T) {
 	full := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusTooManyRequests)
 	}))
@@ -101,7 +101,7 @@ func TestEvents_AgentWithoutMember_SaysWhatToDo(t *testing.T) {
 		{[]string{"gone"}, 503, "not_ready"},
 		{[]string{"full", "gone"}, 429, "overloaded"},
 	} {
-		w := getEvents(newAgent(dial, c.members...))
+		w := getEvents(newProxyNode(dial, c.members...))
 		if w.Code != c.status || !strings.Contains(w.Body.String(), `"`+c.code+`"`) ||
 			!strings.Contains(w.Body.String(), "ask ") {
 			t.Errorf("%v: %d %s", c.members, w.Code, w.Body)
@@ -109,9 +109,8 @@ func TestEvents_AgentWithoutMember_SaysWhatToDo(t *testing.T) {
 	}
 }
 
-// inSimulation calls f with an agent that relays the events of a member over a simulated network,
-// in fake time.
-func inSimulation(t *testing.T, sub func() events.Subscription,
+// withSimulatedProxy calls f with a proxy node that relays a member's events over a simulated network, in fake time.
+func withSimulatedProxy(t *testing.T, sub func() events.Subscription,
 	f func(t *testing.T, agent *fakeNode, network *simnet.Net)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := simnet.New()
@@ -127,32 +126,31 @@ func inSimulation(t *testing.T, sub func() events.Subscription,
 		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: member}).PeerHandler(), nil, nil)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
-		f(t, newAgent(func(ctx context.Context, _ string) (net.Conn, error) {
+		f(t, newProxyNode(func(ctx context.Context, _ string) (net.Conn, error) {
 			return network.Host("agent").Dial(ctx, "member:1")
 		}, "member"), network)
 	})
 }
 
-// staleSub is a subscription at a member that is cut off from its group.
-type staleSub struct{ fakeSub }
+// staleSubscription is a subscription on a member that is partitioned from its cluster.
+type staleSubscription struct{ fakeSubscription }
 
-func (staleSub) Age() time.Duration { return time.Hour }
+func (staleSubscription) Age() time.Duration { return time.Hour }
 
-// TestEvents_StaleMember_EndsAgentsStream also checks that the client gets the events that the
-// member has.
-func TestEvents_StaleMember_EndsAgentsStream(t *testing.T) {
+// This test also checks that the client receives the events that the member does have.
+func TestEvents_StaleMember_ClosesProxyStream(t *testing.T) {
 	sub := func() events.Subscription {
-		s := staleSub{fakeSub{make(chan events.Delivery, 3)}}
+		s := staleSubscription{fakeSubscription{make(chan events.Delivery, 3)}}
 		for i := range uint32(3) {
 			s.deliveries <- events.Delivery{Events: []events.Event{{ID: events.ID{Index: 915, Ordinal: i + 1},
 				Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a"}}}}
 		}
 		return s
 	}
-	inSimulation(t, sub, func(t *testing.T, agent *fakeNode, _ *simnet.Net) {
+	withSimulatedProxy(t, sub, func(t *testing.T, agent *fakeNode, _ *simnet.Net) {
 		begun := time.Now()
 		w := getEvents(agent)
-		if took := time.Since(begun); took > 2*httpapi.EventsAliveEvery {
+		if took := time.Since(begun); took > 2*httpapi.EventsKeepAliveInterval {
 			t.Errorf("the stream ended after %v", took)
 		}
 		if events, signs := strings.Count(w.Body.String(), "granted"), strings.Count(w.Body.String(), "alive"); events != 3 ||
@@ -162,15 +160,14 @@ func TestEvents_StaleMember_EndsAgentsStream(t *testing.T) {
 	})
 }
 
-// TestEvents_SilentMember_EndsAgentsStream covers a member that is cut off without a closed
-// connection. The client resumes its stream then.
-func TestEvents_SilentMember_EndsAgentsStream(t *testing.T) {
-	sub := func() events.Subscription { return fakeSub{make(chan events.Delivery)} } // nothing but signs of life
-	inSimulation(t, sub, func(t *testing.T, agent *fakeNode, network *simnet.Net) {
+// The member becomes unreachable without closing the connection. The client then resumes its stream.
+func TestEvents_UnreachableMember_ClosesProxyStream(t *testing.T) {
+	sub := func() events.Subscription { return fakeSubscription{make(chan events.Delivery)} } // only keepalives
+	withSimulatedProxy(t, sub, func(t *testing.T, agent *fakeNode, network *simnet.Net) {
 		time.AfterFunc(time.Minute, func() { network.Partition("agent", "member") })
 		begun := time.Now()
 		w := getEvents(agent)
-		if took := time.Since(begun); took < time.Minute || took > time.Minute+2*httpapi.EventsAliveEvery {
+		if took := time.Since(begun); took < time.Minute || took > time.Minute+2*httpapi.EventsKeepAliveInterval {
 			t.Errorf("the stream ended after %v", took)
 		}
 		if n := strings.Count(w.Body.String(), "alive"); n < 3 {
@@ -180,11 +177,11 @@ func TestEvents_SilentMember_EndsAgentsStream(t *testing.T) {
 	})
 }
 
-// TestEvents_SilentMembers_AnswersInTime covers an agent whose members do not answer at all.
-func TestEvents_SilentMembers_AnswersInTime(t *testing.T) {
+// None of the proxy's members responds at all.
+func TestEvents_AllMembersUnreachable_RespondsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var dialing atomic.Int32
-		agent := newAgent(func(ctx context.Context, _ string) (net.Conn, error) {
+		agent := newProxyNode(func(ctx context.Context, _ string) (net.Conn, error) {
 			dialing.Add(1)
 			defer dialing.Add(-1)
 			select {

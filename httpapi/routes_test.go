@@ -10,8 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// description is what of openapi.yaml is compared with the code.
-type description struct {
+// openAPISpec is the part of openapi.yaml that the tests compare with the code.
+type openAPISpec struct {
 	Paths      map[string]map[string]yaml.Node
 	Components struct {
 		Parameters map[string]struct{ Name, In string }
@@ -22,7 +22,7 @@ type description struct {
 	}
 }
 
-type operation struct {
+type openAPIOperation struct {
 	OperationID string `yaml:"operationId"`
 	Security    []struct {
 		APIKey []string `yaml:"apiKey"`
@@ -40,19 +40,19 @@ type operation struct {
 	} `yaml:"requestBody"`
 }
 
-func described(t *testing.T) description {
+func loadOpenAPISpec(t *testing.T) openAPISpec {
 	t.Helper()
-	var d description
+	var d openAPISpec
 	if err := yaml.Unmarshal(api.OpenAPI(), &d); err != nil {
 		t.Fatal(err)
 	}
 	return d
 }
 
-func base(ref string) string { return ref[strings.LastIndexByte(ref, '/')+1:] }
+func refName(ref string) string { return ref[strings.LastIndexByte(ref, '/')+1:] }
 
-func TestDescriptionHasExactlyTheRoutes(t *testing.T) {
-	d := described(t)
+func TestOpenAPI_MatchesRoutes(t *testing.T) {
+	d := loadOpenAPISpec(t)
 	count := 0
 	for _, methods := range d.Paths {
 		for m := range methods {
@@ -72,7 +72,7 @@ func TestDescriptionHasExactlyTheRoutes(t *testing.T) {
 			t.Errorf("%s %s is not described", r.method, path)
 			continue
 		}
-		var op operation
+		var op openAPIOperation
 		if err := node.Decode(&op); err != nil {
 			t.Fatal(err)
 		}
@@ -86,26 +86,26 @@ func TestDescriptionHasExactlyTheRoutes(t *testing.T) {
 		for _, alternative := range op.Security {
 			verbs = append(verbs, alternative.APIKey...)
 		}
-		if got := strings.Join(verbs, ", "); got != r.needs.String() {
-			t.Errorf("%s: described to take the verbs %q, takes %q", r.op, got, r.needs)
+		if got := strings.Join(verbs, ", "); got != r.requiredVerbs.String() {
+			t.Errorf("%s: described to take the verbs %q, takes %q", r.op, got, r.requiredVerbs)
 		}
-		if _, refuses := op.Responses["401"]; refuses != (r.needs != open) || len(op.Security) == len(verbs) &&
-			r.needs != open {
+		if _, refuses := op.Responses["401"]; refuses != (r.requiredVerbs != public) || len(op.Security) == len(verbs) &&
+			r.requiredVerbs != public {
 			t.Errorf("%s: described to refuse who has no key: %v, or to need one where there are none", r.op, refuses)
 		}
 	}
 }
 
-// parameters are the names that an operation is described to take, by whatever way.
-func (d *description) parameters(op operation) []string {
+// parameters returns the names of all documented parameters of an operation, wherever they are sent.
+func (d *openAPISpec) parameters(op openAPIOperation) []string {
 	var names []string
 	for _, p := range op.Parameters {
-		if c := d.Components.Parameters[base(p.Ref)]; c.In == "query" {
+		if c := d.Components.Parameters[refName(p.Ref)]; c.In == "query" {
 			names = append(names, c.Name)
 		}
 	}
 	for _, media := range op.RequestBody.Content {
-		for name := range d.Components.Schemas[base(media.Schema.Ref)].Properties {
+		for name := range d.Components.Schemas[refName(media.Schema.Ref)].Properties {
 			names = append(names, name)
 		}
 	}
@@ -113,8 +113,8 @@ func (d *description) parameters(op operation) []string {
 	return slices.Compact(names)
 }
 
-func TestDescriptionHasExactlyTheCodes(t *testing.T) {
-	d := described(t)
+func TestOpenAPI_MatchesErrorCodes(t *testing.T) {
+	d := loadOpenAPISpec(t)
 	found := map[string]int{}
 	for _, node := range d.Components.Responses {
 		var r struct {
@@ -140,22 +140,22 @@ func TestDescriptionHasExactlyTheCodes(t *testing.T) {
 			}
 		}
 	}
-	for code, c := range classes {
+	for code, c := range codeInfos {
 		if found[string(code)] != c.status {
 			t.Errorf("%s is described as %d, and is %d", code, found[string(code)], c.status)
 		}
 	}
-	if len(found) != len(classes) {
-		t.Errorf("%d codes are described, there are %d", len(found), len(classes))
+	if len(found) != len(codeInfos) {
+		t.Errorf("%d codes are described, there are %d", len(found), len(codeInfos))
 	}
 }
 
-func TestEveryParameterIsComplete(t *testing.T) {
-	for _, p := range parameters {
-		if new(values).set(p, "\x00") == nil && p != pData && p != pDo {
+func TestParams_DefinitionsAreComplete(t *testing.T) {
+	for _, p := range paramRegistry {
+		if new(paramValues).set(p, "\x00") == nil && p != pData && p != pDo {
 			t.Errorf("%s: every value is accepted", p.name)
 		}
-		if _, ok := classes[p.code]; !ok {
+		if _, ok := codeInfos[p.code]; !ok {
 			t.Errorf("%s: code %s is in no table", p.name, p.code)
 		}
 	}
@@ -167,14 +167,14 @@ func TestEveryParameterIsComplete(t *testing.T) {
 	}
 }
 
-// TestRoutes_OfConsul_StayFree: its clients cannot use another path than /v1.
-func TestRoutes_OfConsul_StayFree(t *testing.T) {
+// Consul clients cannot use a path prefix other than /v1.
+func TestRoutes_ConsulPaths_AreReserved(t *testing.T) {
 	consuls := strings.Fields("acl agent catalog config connect coordinate discovery-chain event exported-services health " +
 		"internal kv namespace namespaces operator partition partitions peering peerings query session snapshot status txn validate")
 	for i := range routes {
 		r := &routes[i]
 		first, _, _ := strings.Cut(strings.TrimPrefix(r.path, "/v1/"), "/")
-		if !r.is(forConsul) && slices.Contains(consuls, first) {
+		if !r.hasFlag(consulEndpoint) && slices.Contains(consuls, first) {
 			t.Errorf("%s is a path of Consul", r.path)
 		}
 	}
@@ -190,8 +190,8 @@ func TestRoutes_Operations_AreUnique(t *testing.T) {
 	}
 }
 
-// TestPipelineCall_Fields_AreTheParameters: otherwise Go programs could not send some of them.
-func TestPipelineCall_Fields_AreTheParameters(t *testing.T) {
+// If a field were missing, Go programs could not send that parameter.
+func TestPipelineRequest_Fields_MatchParameters(t *testing.T) {
 	var fields []string
 	for field := range reflect.ValueOf(api.PipelineCall{}).Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")

@@ -6,41 +6,41 @@ import (
 	"time"
 )
 
-// stream is a streaming answer. It consists of frames, sent as lines of JSON or as server-sent
-// events. It must be used by one goroutine only.
-type stream struct {
-	q         *call
+// responseStream is a streaming response. It consists of frames, which are sent as newline-delimited JSON or as
+// server-sent events. It is not safe for concurrent use.
+type responseStream struct {
+	req       *request
 	sse       bool
-	lastFrame time.Time // event streams: time of the last frame
+	lastFrame time.Time // event streams only: when the last frame was sent
 
-	stale time.Duration // event streams: age of this replica in the last alive frame
+	staleness time.Duration // event streams only: replica staleness in the last keepalive frame
 }
 
-func (q *call) stream(index uint64) *stream {
-	s := &stream{q: q, sse: accepts(q.r, "text/event-stream")}
+func (req *request) openStream(index uint64) *responseStream {
+	s := &responseStream{req: req, sse: accepts(req.httpReq, "text/event-stream")}
 	media := "application/x-ndjson"
 	if s.sse {
 		media = "text/event-stream"
 	}
-	q.beginStream(media, index)
+	req.writeStreamHeader(media, index)
 	return s
 }
 
-// beginStream sends the head of a streaming answer.
-func (q *call) beginStream(media string, index uint64) {
-	h := q.gin.Writer.Header()
+// writeStreamHeader sends the status line and headers of a streaming response.
+func (req *request) writeStreamHeader(media string, index uint64) {
+	h := req.gin.Writer.Header()
 	h["Content-Type"] = []string{media}
-	h["X-Accel-Buffering"] = []string{"no"} // a proxy that buffers frames would delay them
-	q.index(index)
-	q.gin.Writer.WriteHeader(http.StatusOK)
-	q.gin.Writer.WriteHeaderNow()
-	// The client waits for the header, and the first frame may come much later. If Flush fails, the
-	// first frame fails as well.
-	_ = q.control().Flush()
-	q.took = time.Since(q.start)
+	h["X-Accel-Buffering"] = []string{"no"} // a buffering HTTP proxy would delay frames
+	req.setIndex(index)
+	req.gin.Writer.WriteHeader(http.StatusOK)
+	req.gin.Writer.WriteHeaderNow()
+	// The client is waiting for the headers, and the first frame may come much later. If Flush fails, so will the
+	// first frame.
+	_ = req.responseController().Flush()
+	req.latency = time.Since(req.start)
 }
 
-// accepts reports whether the header Accept names a media type. A wildcard does not count.
+// accepts reports whether the Accept header lists the given media type. Wildcards do not match.
 func accepts(r *http.Request, wanted string) bool {
 	for _, accept := range r.Header["Accept"] {
 		for part := range strings.SplitSeq(accept, ",") {
@@ -53,23 +53,23 @@ func accepts(r *http.Request, wanted string) bool {
 	return false
 }
 
-// frame encodes one frame. line is a type of package api with the same event and id. id may be
+// encodeFrame encodes one frame. line is a value of a type in package api that has the same event and id. id may be
 // empty.
-func (s *stream) frame(event, id string, line any) {
-	e := &s.q.out
+func (s *responseStream) encodeFrame(event, id string, line any) {
+	e := &s.req.out
 	if s.sse {
-		// An empty ID clears the last ID of the client. If the stream breaks within a state, the
-		// client then starts again.
+		// An empty ID clears the client's last event ID, so the client starts over if the stream breaks in the middle
+		// of a state.
 		if id != "" || event == "state" {
 			e.b = append(append(append(e.b, "id: "...), id...), '\n')
 		}
 		e.b = append(append(append(e.b, "event: "...), event...), "\ndata: "...)
 	}
-	e.value(line)
+	e.encode(line)
 	if s.sse {
 		e.b = append(e.b, '\n')
 	}
 }
 
 // send writes the encoded frames. It fails if the client does not receive them in time.
-func (s *stream) send() error { return s.q.write(s.q.out.take(), StreamWrite) }
+func (s *responseStream) send() error { return s.req.write(s.req.out.take(), StreamWriteTimeout) }

@@ -18,45 +18,44 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// Certificate is the TLS certificate of the API. Call Load before anything else. Load can replace
-// the certificate while it is in use: open connections continue, and new connections get the new
-// one. It is safe for concurrent use.
+// Certificate is the API's TLS certificate. Load must be called before any other method. Calling it again replaces
+// the certificate: open connections are unaffected, and new connections use the new one. It is safe for concurrent
+// use.
 type Certificate struct {
 	current atomic.Pointer[tls.Certificate]
 }
 
-// Load sets the certificate from a chain, with the API's own certificate first, and its private
-// key, both in PEM. After an error the previous certificate stays in use. It is an error if the new
-// one has expired and the previous one has not. The first certificate may have expired, because the
-// sidecar has other functions that do not need it: check NotAfter.
+// Load sets the certificate from a PEM-encoded chain, leaf first, and its PEM-encoded private key. On error, the
+// previous certificate stays in use. Load does not replace a valid certificate with an expired one. The initial
+// certificate may be expired, because the sidecar has other functions that do not need it, so callers should check
+// NotAfter.
 func (c *Certificate) Load(chain, key []byte) error {
 	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
 		return err
 	}
-	use := pair.Leaf.ExtKeyUsage
-	if len(use) > 0 && !slices.Contains(use, x509.ExtKeyUsageServerAuth) && !slices.Contains(use, x509.ExtKeyUsageAny) {
+	usages := pair.Leaf.ExtKeyUsage
+	if len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny) {
 		return errors.New("the certificate is not for servers: its extended key usage lacks serverAuth")
 	}
-	end, now := pair.Leaf.NotAfter, time.Now()
-	if c.current.Load() != nil && now.After(end) && now.Before(c.NotAfter()) {
-		return fmt.Errorf("the certificate expired at %s", end.UTC().Format(time.RFC3339))
+	notAfter, now := pair.Leaf.NotAfter, time.Now()
+	if c.current.Load() != nil && now.After(notAfter) && now.Before(c.NotAfter()) {
+		return fmt.Errorf("the certificate expired at %s", notAfter.UTC().Format(time.RFC3339))
 	}
 	c.current.Store(&pair)
 	return nil
 }
 
-// NotAfter returns the end of the API's own certificate.
+// NotAfter returns the expiration time of the leaf certificate.
 func (c *Certificate) NotAfter() time.Time { return c.current.Load().Leaf.NotAfter }
 
-// Lifetime returns the total validity period of that certificate.
+// Lifetime returns the total validity period of the leaf certificate.
 func (c *Certificate) Lifetime() time.Duration {
 	return c.NotAfter().Sub(c.current.Load().Leaf.NotBefore)
 }
 
-// config returns the TLS configuration of a listener. It only allows HTTP/1.1. HTTP/2 would carry
-// many requests on one connection, and the end of the connection would not show which hold its
-// client gave up.
+// config returns the TLS configuration for a listener. It allows only HTTP/1.1. HTTP/2 would multiplex requests over
+// one connection, so closing the connection would not show which hold the client gave up.
 func (c *Certificate) config() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
@@ -67,57 +66,57 @@ func (c *Certificate) config() *tls.Config {
 	}
 }
 
-// Secure returns a listener that uses TLS on the connections of l, which must come from Listen or
-// Watch. Failed handshakes are logged at debug level.
-func (c *Certificate) Secure(l net.Listener, log *slog.Logger) net.Listener {
-	return listener{l.(listener).Listener, c, cmp.Or(log, slog.New(slog.DiscardHandler))}
+// WrapListener returns a listener that serves TLS on the connections of l, which must come from Listen or
+// TrackingListener. Failed handshakes are logged at debug level.
+func (c *Certificate) WrapListener(l net.Listener, log *slog.Logger) net.Listener {
+	return trackingListener{l.(trackingListener).Listener, c, cmp.Or(log, slog.New(slog.DiscardHandler))}
 }
 
-// secured is a connection with TLS. A client that closes it first sends a close message in TLS and
-// then closes the socket. Either counts as a close by the client, so socket records both. If the
-// client has not read everything, the kernel resets the connection right after the message.
+// tlsConn is a TLS connection whose errors are recorded on the underlying trackedConn. A client closes it by sending
+// a TLS close message and then closing the socket. Either one counts as a close by the client, so both are recorded.
+// If the client has unread data, its kernel resets the connection right after the message.
 //
-// net/http would perform the handshake of a bare tls.Conn itself and hide its errors. Here the
-// first Read performs the handshake, within the timeout for headers.
-type secured struct {
+// Given a bare tls.Conn, net/http would perform the handshake itself and hide its errors. Here the first Read
+// performs the handshake, within the header timeout.
+type tlsConn struct {
 	*tls.Conn
-	socket *connection
+	socket *trackedConn
 	log    *slog.Logger
 }
 
-func (s *secured) Read(b []byte) (int, error) {
+func (s *tlsConn) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
-	s.socket.note(err)
+	s.socket.recordErr(err)
 	if err != nil && !s.ConnectionState().HandshakeComplete {
 		s.handshakeFailed(err)
 	}
 	return n, err
 }
 
-func (s *secured) Write(b []byte) (int, error) {
+func (s *tlsConn) Write(b []byte) (int, error) {
 	n, err := s.Conn.Write(b)
-	s.socket.note(err)
+	s.socket.recordErr(err)
 	return n, err
 }
 
-// handshakeFailed logs a failed handshake. A client that does not speak TLS probably speaks plain HTTP, and gets
-// an answer in that.
-func (s *secured) handshakeFailed(err error) {
+// handshakeFailed logs a failed handshake. A client that does not speak TLS is probably using plain HTTP, so it
+// receives a plain HTTP error response.
+func (s *tlsConn) handshakeFailed(err error) {
 	if record, ok := errors.AsType[tls.RecordHeaderError](err); ok && record.Conn != nil {
-		speakTLS(record.Conn)
+		writeTLSRequired(record.Conn)
 		err = errors.New("the client does not speak TLS")
 	}
 	s.log.Debug("a TLS handshake failed", "from", s.RemoteAddr().String(), "err", err)
 }
 
-func speakTLS(client io.Writer) {
-	var e encoder
+func writeTLSRequired(client io.Writer) {
+	var e jsonBuffer
 	p := problem{code: lease.InvalidRequest, detail: "this address speaks TLS: begin the URL with https://"}
-	e.value(p.document(classes[p.code]))
-	answer := http.Response{
+	e.encode(p.toAPI(codeInfos[p.code]))
+	resp := http.Response{
 		StatusCode: http.StatusBadRequest, ProtoMajor: 1, ProtoMinor: 1, Close: true,
 		Header:        http.Header{"Content-Type": typeProblem, "Cache-Control": noStore},
 		ContentLength: int64(len(e.b)), Body: io.NopCloser(bytes.NewReader(e.b)),
 	}
-	_ = answer.Write(client)
+	_ = resp.Write(client)
 }

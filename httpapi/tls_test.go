@@ -24,17 +24,17 @@ import (
 	"github.com/sidelock/sidelock/test/support/testca"
 )
 
-// secureServer serves an API over TLS.
-type secureServer struct {
+// tlsServer serves an API over TLS.
+type tlsServer struct {
 	addr string
 	cert *httpapi.Certificate
 	ca   *testca.CA
 	log  *safeBuffer
 }
 
-func serveSecure(t *testing.T, c httpapi.Config) *secureServer {
+func serveTLS(t *testing.T, c httpapi.Config) *tlsServer {
 	t.Helper()
-	s := &secureServer{ca: testca.New(t), cert: new(httpapi.Certificate), log: &safeBuffer{}}
+	s := &tlsServer{ca: testca.New(t), cert: new(httpapi.Certificate), log: &safeBuffer{}}
 	if err := s.cert.Load(s.ca.Server(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -44,50 +44,49 @@ func serveSecure(t *testing.T, c httpapi.Config) *secureServer {
 	}
 	log := slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	server, done := httpapi.NewServer(httpapi.New(c).Handler(), log, nil), make(chan struct{})
-	go func() { defer close(done); _ = server.Serve(s.cert.Secure(l, log)) }()
+	go func() { defer close(done); _ = server.Serve(s.cert.WrapListener(l, log)) }()
 	t.Cleanup(func() { _ = server.Close(); <-done })
 	s.addr = l.Addr().String()
 	return s
 }
 
-// config is a client's, at a version of TLS.
-func (s *secureServer) config(version uint16) *tls.Config {
+// config returns a client configuration for the given TLS version.
+func (s *tlsServer) config(version uint16) *tls.Config {
 	return &tls.Config{RootCAs: s.ca.Pool(), ServerName: "localhost", MinVersion: version, MaxVersion: version}
 }
 
-// open sends a request over TLS, and returns the beginning of its answer.
-func (s *secureServer) open(t *testing.T, version uint16, raw string) *streamClient {
+// open sends a request over TLS and reads the response headers.
+func (s *tlsServer) open(t *testing.T, version uint16, raw string) *streamClient {
 	t.Helper()
 	conn, err := tls.Dial("tcp", s.addr, s.config(version))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return begin(t, conn, raw)
+	return startStream(t, conn, raw)
 }
 
 var versions = map[string]uint16{"TLS 1.2": tls.VersionTLS12, "TLS 1.3": tls.VersionTLS13}
 
 func tcpOf(c net.Conn) *net.TCPConn { return c.(*tls.Conn).NetConn().(*net.TCPConn) }
 
-// closings are the ways in which a client ends a connection. All are its own close.
-var closings = map[string]func(net.Conn) error{
+// closeMethods lists how a client can close a connection. All of them count as a close by the client.
+var closeMethods = map[string]func(net.Conn) error{
 	"in order":         net.Conn.Close,
-	"killed":           func(c net.Conn) error { return tcpOf(c).Close() }, // the kernel closes, and TLS says nothing
+	"killed":           func(c net.Conn) error { return tcpOf(c).Close() }, // the kernel closes the socket without a TLS close message
 	"killed and reset": func(c net.Conn) error { _ = tcpOf(c).SetLinger(0); return tcpOf(c).Close() },
 	"only in TLS":      func(c net.Conn) error { return c.(*tls.Conn).CloseWrite() },
 	"its half":         func(c net.Conn) error { return tcpOf(c).CloseWrite() },
 }
 
-// TestClientsCloseIsSeenAtOnceThroughTLS (P21): a crashed application on a live machine is noticed
-// in milliseconds.
-func TestClientsCloseIsSeenAtOnceThroughTLS(t *testing.T) {
+// A crashed application on a live host is detected within milliseconds (P21).
+func TestTLS_ClientClose_DetectedImmediately(t *testing.T) {
 	for name, version := range versions {
-		for how, end := range closings {
+		for how, end := range closeMethods {
 			t.Run(name+", "+how, func(t *testing.T) {
 				h := newFakeHold(holding)
-				server := serveSecure(t, httpapi.Config{Node: holdNode(h), Clock: new(handClock)})
-				s := server.open(t, version, post("/v1/locks/a/hold"))
-				s.want(`{"event":"held","lease":"` + chosen + `","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`)
+				server := serveTLS(t, httpapi.Config{Node: nodeWithHold(h), Clock: new(manualClock)})
+				s := server.open(t, version, rawPost("/v1/locks/a/hold"))
+				s.want(`{"event":"held","lease":"` + clientLeaseID + `","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`)
 				begin := time.Now()
 				if err := end(s.conn); err != nil {
 					t.Fatal(err)
@@ -103,30 +102,29 @@ func TestClientsCloseIsSeenAtOnceThroughTLS(t *testing.T) {
 	}
 }
 
-// TestRequestThatItsClientHasLeftStandsForItselfAloneThroughTLS: what TLS says at a close lies in
-// the socket before its end.
-func TestRequestThatItsClientHasLeftStandsForItselfAloneThroughTLS(t *testing.T) {
+// The TLS close message is still unread in the socket, ahead of the EOF.
+func TestTLS_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
 	for name, version := range versions {
 		for _, how := range []string{"in order", "killed", "killed and reset"} {
 			t.Run(name+", "+how, func(t *testing.T) {
 				h, node := newFakeHold(holding), newFakeNode()
 				arrived, goOn := make(chan struct{}), make(chan struct{})
-				node.hold = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.Hold, locks.Outcome, error) {
+				node.hold = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 					close(arrived)
 					<-goOn
 					<-ctx.Done() // the kernel may deliver the close a little later
-					return h, locks.Outcome{Result: lease.Result{Index: 913, TTL: 15 * time.Second}}, nil
+					return h, locks.TimedResult{Result: lease.Result{Index: 913, TTL: 15 * time.Second}}, nil
 				}
-				server := serveSecure(t, httpapi.Config{Node: node})
+				server := serveTLS(t, httpapi.Config{Node: node})
 				conn, err := tls.Dial("tcp", server.addr, server.config(version))
 				if err != nil {
 					t.Fatal(err)
 				}
-				if _, err := io.WriteString(conn, post("/v1/locks/a/hold")); err != nil {
+				if _, err := io.WriteString(conn, rawPost("/v1/locks/a/hold")); err != nil {
 					t.Fatal(err)
 				}
 				receive(t, arrived)
-				if err := closings[how](conn); err != nil {
+				if err := closeMethods[how](conn); err != nil {
 					t.Fatal(err)
 				}
 				close(goOn)
@@ -138,28 +136,28 @@ func TestRequestThatItsClientHasLeftStandsForItselfAloneThroughTLS(t *testing.T)
 	}
 }
 
-// dying are connections that a test can have time out, as to a machine that has vanished.
-type dying struct {
+// failingListener accepts connections that a test can force to time out, as if the client's host had failed.
+type failingListener struct {
 	net.Listener
-	conns chan *dyingConn
+	conns chan *failingConn
 }
 
-func (l dying) Accept() (net.Conn, error) {
+func (l failingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	one := &dyingConn{Conn: c}
+	one := &failingConn{Conn: c}
 	l.conns <- one
 	return one, nil
 }
 
-type dyingConn struct {
+type failingConn struct {
 	net.Conn
 	dead atomic.Bool
 }
 
-func (c *dyingConn) Read(b []byte) (int, error) {
+func (c *failingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if c.dead.Load() {
 		return 0, &net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.ETIMEDOUT)}
@@ -167,9 +165,8 @@ func (c *dyingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestClientThatCannotBeReachedHasNotClosedThroughTLS: it may be alive, and act on the last
-// deadline that it heard.
-func TestClientThatCannotBeReachedHasNotClosedThroughTLS(t *testing.T) {
+// An unreachable client may still be alive and acting on the last deadline that it received.
+func TestTLS_UnreachableClient_IsNotClientClose(t *testing.T) {
 	ca := testca.New(t)
 	cert := new(httpapi.Certificate)
 	if err := cert.Load(ca.Server(t)); err != nil {
@@ -179,15 +176,15 @@ func TestClientThatCannotBeReachedHasNotClosedThroughTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, l := newFakeHold(holding), dying{bare, make(chan *dyingConn, 1)}
-	server := httpapi.NewServer(httpapi.New(httpapi.Config{Node: holdNode(h)}).Handler(), nil, nil)
-	go func() { _ = server.Serve(cert.Secure(httpapi.Watch(l), nil)) }()
+	h, l := newFakeHold(holding), failingListener{bare, make(chan *failingConn, 1)}
+	server := httpapi.NewServer(httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler(), nil, nil)
+	go func() { _ = server.Serve(cert.WrapListener(httpapi.TrackingListener(l), nil)) }()
 	defer server.Close()
-	s := (&secureServer{addr: bare.Addr().String(), ca: ca}).open(t, tls.VersionTLS13, post("/v1/locks/a/hold"))
+	s := (&tlsServer{addr: bare.Addr().String(), ca: ca}).open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
 	s.line()
 	c := <-l.conns
 	c.dead.Store(true)
-	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil { // wakes who reads
+	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil { // wakes the reader
 		t.Fatal(err)
 	}
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
@@ -195,21 +192,21 @@ func TestClientThatCannotBeReachedHasNotClosedThroughTLS(t *testing.T) {
 	}
 }
 
-func TestStreamThatTheSidecarEndsReleasesNothingThroughTLS(t *testing.T) {
+func TestTLS_StreamClosedBySidecar_ReleasesNothing(t *testing.T) {
 	h := newFakeHold(holding)
-	s := serveSecure(t, httpapi.Config{Node: holdNode(h)}).open(t, tls.VersionTLS13, post("/v1/locks/a/hold"))
+	s := serveTLS(t, httpapi.Config{Node: nodeWithHold(h)}).open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
 	s.line()
-	h.become(func(s *locks.HoldState) { s.Closing = true })
+	h.update(func(s *locks.HoldState) { s.Closing = true })
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
 		t.Errorf("ended %s", got)
 	}
 }
 
-// TestSlowReaderIsClosedAndKeepsWhatItHoldsThroughTLS reads nothing while frames come without end.
-func TestSlowReaderIsClosedAndKeepsWhatItHoldsThroughTLS(t *testing.T) {
+// The client reads nothing while frames keep coming.
+func TestTLS_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
 	t.Parallel()
 	h := newFakeHold(waiting)
-	s := serveSecure(t, httpapi.Config{Node: holdNode(h)}).open(t, tls.VersionTLS13, post("/v1/locks/a/hold"))
+	s := serveTLS(t, httpapi.Config{Node: nodeWithHold(h)}).open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
 	stop := make(chan struct{})
 	defer close(stop)
 	go h.keepChanging(stop)
@@ -219,8 +216,8 @@ func TestSlowReaderIsClosedAndKeepsWhatItHoldsThroughTLS(t *testing.T) {
 	tcpOf(s.conn).Close()
 }
 
-func TestOnlyNewTLSAndOnlyHTTP1AreSpoken(t *testing.T) {
-	server := serveSecure(t, httpapi.Config{Node: newFakeNode()})
+func TestTLS_RequiresTLS12AndHTTP1(t *testing.T) {
+	server := serveTLS(t, httpapi.Config{Node: newFakeNode()})
 	dial := func(change func(*tls.Config)) (tls.ConnectionState, error) {
 		c := server.config(0)
 		change(c)
@@ -258,8 +255,8 @@ func TestOnlyNewTLSAndOnlyHTTP1AreSpoken(t *testing.T) {
 	}
 }
 
-func TestPlainHTTPIsToldToSpeakTLS(t *testing.T) {
-	server := serveSecure(t, httpapi.Config{Node: newFakeNode()})
+func TestTLS_PlainHTTPClient_GetsHint(t *testing.T) {
+	server := serveTLS(t, httpapi.Config{Node: newFakeNode()})
 	for _, method := range []string{"GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS"} {
 		conn, err := net.Dial("tcp", server.addr)
 		if err != nil {
@@ -273,8 +270,8 @@ func TestPlainHTTPIsToldToSpeakTLS(t *testing.T) {
 		if err != nil {
 			t.Fatal(method, err)
 		}
-		check(t).Validate(t, formRequest("GET", "/v1/cluster", ""), withIndex(resp))
-		var d document
+		openAPIChecker(t).Validate(t, formRequest("GET", "/v1/cluster", ""), withIndex(resp))
+		var d problemDocument
 		if err := json.NewDecoder(resp.Body).Decode(&d); err != nil || resp.StatusCode != 400 ||
 			d.Code != "invalid_request" || !strings.Contains(d.Detail, "https://") {
 			t.Errorf("%s: %d %+v %v", method, resp.StatusCode, d, err)
@@ -283,16 +280,16 @@ func TestPlainHTTPIsToldToSpeakTLS(t *testing.T) {
 	}
 }
 
-// TestHandshakeThatIsNotMadeIsGivenUp within the time for headers.
-func TestHandshakeThatIsNotMadeIsGivenUp(t *testing.T) {
+// The header timeout also limits the handshake.
+func TestTLS_StalledHandshake_TimesOut(t *testing.T) {
 	t.Parallel()
-	server := serveSecure(t, httpapi.Config{Node: newFakeNode()})
+	server := serveTLS(t, httpapi.Config{Node: newFakeNode()})
 	conn, err := net.Dial("tcp", server.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := conn.Write([]byte{22, 3, 1, 2, 0}); err != nil { // the head of a record, and nothing behind it
+	if _, err := conn.Write([]byte{22, 3, 1, 2, 0}); err != nil { // a record header without a payload
 		t.Fatal(err)
 	}
 	begin := time.Now()
@@ -302,16 +299,16 @@ func TestHandshakeThatIsNotMadeIsGivenUp(t *testing.T) {
 	}
 }
 
-// withIndex adds what only a handler knows.
+// withIndex adds the headers that only a handler can set.
 func withIndex(resp *http.Response) *http.Response {
 	resp.Header.Set("Sidelock-Index", "1")
 	resp.Header.Set("Sidelock-Node", "n1")
 	return resp
 }
 
-func TestIndexShowsTheWayThatWorksHere(t *testing.T) {
-	server := serveSecure(t, httpapi.Config{Node: newFakeNode(),
-		Keys: ringOf(t, "keys: [{name: a, key: "+apitest.TeamKey+", verbs: [read], prefixes: ['*']}]")})
+func TestIndex_ExampleMatchesListener(t *testing.T) {
+	server := serveTLS(t, httpapi.Config{Node: newFakeNode(),
+		Keys: newKeyring(t, "keys: [{name: a, key: "+apitest.TeamKey+", verbs: [read], prefixes: ['*']}]")})
 	s := server.open(t, tls.VersionTLS13, "GET / HTTP/1.1\r\nHost: localhost:5625\r\n\r\n")
 	var page struct{ Try string }
 	if err := json.NewDecoder(s.in).Decode(&page); err != nil ||

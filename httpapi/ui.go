@@ -7,8 +7,8 @@ import (
 	"path"
 )
 
-// uiFiles has the page at /ui, which uses the public API. It has no build step: browsers get the
-// files in ui/ unchanged.
+// uiFiles contains the web UI at /ui, which uses the public API. There is no build step: the files in ui/ are served
+// unchanged.
 //
 //go:embed ui
 var uiFiles embed.FS
@@ -32,27 +32,27 @@ var uiHeaders = http.Header{
 	"Referrer-Policy":              {"no-referrer"},
 }
 
-func uiPage(q *call) *problem { return uiServe(q, "index.html") }
+func uiPage(req *request) *problem { return serveUIFile(req, "index.html") }
 
-func uiFile(q *call) *problem {
-	name := q.gin.Param("file")
+func uiFile(req *request) *problem {
+	name := req.gin.Param("file")
 	if name == "index.html" { // served only at /ui, because its links are relative
-		return notFound(q)
+		return notFound(req)
 	}
-	return uiServe(q, name)
+	return serveUIFile(req, name)
 }
 
-func uiServe(q *call, name string) *problem {
+func serveUIFile(req *request, name string) *problem {
 	media, known := uiTypes[path.Ext(name)]
 	content, err := fs.ReadFile(uiFiles, "ui/"+name)
 	if !known || err != nil {
-		return notFound(q)
+		return notFound(req)
 	}
-	h := q.gin.Writer.Header()
+	h := req.gin.Writer.Header()
 	for k, v := range uiHeaders {
 		h[k] = v
 	}
-	q.out.b = append(q.out.b, content...)
-	q.send(http.StatusOK, media)
+	req.out.b = append(req.out.b, content...)
+	req.send(http.StatusOK, media)
 	return nil
 }

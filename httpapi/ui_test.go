@@ -16,8 +16,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
-func TestPageAndItsFilesAreOpenAndConfined(t *testing.T) {
-	ring := ringOf(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
+func TestUI_Files_ArePublicWithSecurityHeaders(t *testing.T) {
+	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
 	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring}).Handler()
 	paths := []string{"/ui"}
 	err := fs.WalkDir(os.DirFS("ui"), ".", func(p string, d fs.DirEntry, err error) error {
@@ -31,7 +31,7 @@ func TestPageAndItsFilesAreOpenAndConfined(t *testing.T) {
 	}
 	for _, path := range paths {
 		for _, method := range []string{http.MethodGet, http.MethodHead} {
-			resp := ask(t, h, httptest.NewRequest(method, "http://localhost:5625"+path, nil))
+			resp := doRequest(t, h, httptest.NewRequest(method, "http://localhost:5625"+path, nil))
 			if resp.StatusCode != 200 {
 				t.Errorf("%s %s: %d", method, path, resp.StatusCode)
 			}
@@ -55,21 +55,21 @@ func TestPageAndItsFilesAreOpenAndConfined(t *testing.T) {
 	}
 }
 
-func TestPageIsServedWhereItBelongs(t *testing.T) {
+func TestUI_OtherPathsAndHosts_AreRejected(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: newFakeNode()})
 	for _, path := range []string{"/ui/", "/ui/index.html", "/ui/none.js", "/ui/..", "/ui/%2e%2e%2fopenapi.yaml",
 		"/ui/a/b", "/ui/app.js/", "/ui/%00"} {
-		if resp := ask(t, api.Handler(), httptest.NewRequest("GET", "http://localhost:5625"+path,
+		if resp := doRequest(t, api.Handler(), httptest.NewRequest("GET", "http://localhost:5625"+path,
 			nil)); resp.StatusCode != 404 {
 			t.Errorf("%s: %d", path, resp.StatusCode)
 		}
 	}
 	for _, path := range []string{"/ui", "/ui/app.js"} {
 		r := httptest.NewRequest("GET", "http://evil.example"+path, nil)
-		if resp := ask(t, api.Handler(), r); resp.StatusCode != 403 {
+		if resp := doRequest(t, api.Handler(), r); resp.StatusCode != 403 {
 			t.Errorf("%s for another host: %d", path, resp.StatusCode)
 		}
-		if resp := ask(t, api.Handler(), httptest.NewRequest("POST", "http://localhost:5625"+path,
+		if resp := doRequest(t, api.Handler(), httptest.NewRequest("POST", "http://localhost:5625"+path,
 			nil)); resp.StatusCode != 405 {
 			t.Errorf("POST %s: %d", path, resp.StatusCode)
 		}
@@ -80,7 +80,7 @@ func TestPageIsServedWhereItBelongs(t *testing.T) {
 	}
 }
 
-func TestIndex_Browser_GetsThePage(t *testing.T) {
+func TestIndex_Browser_RedirectsToUI(t *testing.T) {
 	h := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
 	for accept, want := range map[string]int{
 		"text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8": http.StatusSeeOther,
@@ -89,7 +89,7 @@ func TestIndex_Browser_GetsThePage(t *testing.T) {
 	} {
 		r := httptest.NewRequest("GET", "http://localhost:5625/", nil)
 		r.Header.Set("Accept", accept)
-		resp := ask(t, h, r)
+		resp := doRequest(t, h, r)
 		if location := resp.Header.Get("Location"); resp.StatusCode != want ||
 			(location == "ui") != (want == http.StatusSeeOther) {
 			t.Errorf("Accept %q: %d, Location %q", accept, resp.StatusCode, location)
@@ -97,11 +97,12 @@ func TestIndex_Browser_GetsThePage(t *testing.T) {
 	}
 }
 
-// elsewhere are ways for markup and script to bring in what the policy forbids, or data as markup.
-var elsewhere = regexp.MustCompile(
+// unsafeUIPattern matches markup and script that would load something the policy forbids, or interpret data as
+// markup.
+var unsafeUIPattern = regexp.MustCompile(
 	`https?://|\bstyle=|\son[a-z]+=|<script>|<style|innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|@import|url\(|localStorage|document\.cookie`)
 
-func TestPageBringsNothingInAndTakesNoDataForMarkup(t *testing.T) {
+func TestUI_HasNoExternalResourcesOrMarkupInjection(t *testing.T) {
 	ui := os.DirFS("ui")
 	names, err := fs.Glob(ui, "*")
 	if err != nil {
@@ -113,20 +114,20 @@ func TestPageBringsNothingInAndTakesNoDataForMarkup(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := strings.ReplaceAll(string(content), `xmlns="http://www.w3.org/2000/svg"`, "")
-		if found := elsewhere.FindString(text); found != "" {
+		if found := unsafeUIPattern.FindString(text); found != "" {
 			t.Errorf("%s has %q", name, found)
 		}
 	}
-	resp := ask(t, httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(),
+	resp := doRequest(t, httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(),
 		httptest.NewRequest("GET", "http://localhost:5625/", nil))
 	if body, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(body), `"path":"/ui"`) {
 		t.Errorf("the page is not listed: %s %v", body, err)
 	}
 }
 
-// TestPageCanBeRead holds its colours against WCAG 2.2, level AA: 4.5 for text, 3 for the edge of
-// what can be written in.
-func TestPageCanBeRead(t *testing.T) {
+// This test checks the colors against WCAG 2.2 level AA, which requires a contrast of 4.5 for text and 3 for the
+// borders of input fields.
+func TestUI_ColorContrast_MeetsWCAG(t *testing.T) {
 	css, err := os.ReadFile("ui/style.css")
 	if err != nil {
 		t.Fatal(err)
@@ -165,7 +166,7 @@ func TestPageCanBeRead(t *testing.T) {
 		}
 	}
 	for _, faded := range regexp.MustCompile(`(?m)^.*opacity: 0?\.\d+.*$`).FindAllString(string(css), -1) {
-		if !strings.HasPrefix(faded, "button:disabled") { // which need not be read
+		if !strings.HasPrefix(faded, "button:disabled") { // disabled buttons are exempt
 			t.Errorf("faded: %s", faded)
 		}
 	}
@@ -175,7 +176,7 @@ func TestPageCanBeRead(t *testing.T) {
 	}
 }
 
-// luminance is the relative luminance of a colour.
+// luminance returns the relative luminance of a color.
 func luminance(t *testing.T, hex string) float64 {
 	t.Helper()
 	rgb, err := strconv.ParseUint(hex, 16, 32)

@@ -14,50 +14,50 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// valued is a node on which the lock a has this value, and what holds and waits is in the queries.
-func valued(value *lease.StoredValue) *fakeNode {
+// nodeWithValue returns a node on which the lock "a" has the given value.
+func nodeWithValue(value *lease.StoredValue) *fakeNode {
 	node := newFakeNode()
-	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-		info := lease.Info{Space: q.Space, Name: "a", Index: 912, Stored: value}
-		return lease.Answer{Index: 913, Info: &info, Infos: []lease.Info{info}}, locks.ReadInfo{Index: 913}, nil
+	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		info := lease.ResourceInfo{Space: q.Space, Name: "a", Index: 912, Value: value}
+		return lease.QueryResult{Index: 913, Info: &info, Infos: []lease.ResourceInfo{info}}, locks.ReadInfo{Index: 913}, nil
 	}
 	return node
 }
 
 func TestValue_Read_IsTextOrBase64(t *testing.T) {
 	value := lease.StoredValue{Version: 42, Size: 5, Wall: wall}
-	h := httpapi.New(httpapi.Config{Node: valued(&value)}).Handler()
+	h := httpapi.New(httpapi.Config{Node: nodeWithValue(&value)}).Handler()
 	for data, want := range map[string]string{"row 4": `"value":"row 4"`, "": `"value":""`, "\xff\x00": `"value_base64":"/wA="`} {
 		value.Data = data
 		for _, target := range []string{"/v1/values/a", "/v1/values"} {
-			got := bodyOf(t, ask(t, h, formRequest("GET", target, "")))
+			got := bodyOf(t, doRequest(t, h, formRequest("GET", target, "")))
 			if !strings.Contains(got, want) {
 				t.Errorf("%q: %s", data, got)
 			}
 		}
-		if got := bodyOf(t, ask(t, h, formRequest("GET", "/v1/values/a?raw=1", ""))); got != data {
+		if got := bodyOf(t, doRequest(t, h, formRequest("GET", "/v1/values/a?raw=1", ""))); got != data {
 			t.Errorf("raw: %q, want %q", got, data)
 		}
 	}
 }
 
 func TestValue_None_IsNotFound(t *testing.T) {
-	h := httpapi.New(httpapi.Config{Node: valued(nil)}).Handler()
+	h := httpapi.New(httpapi.Config{Node: nodeWithValue(nil)}).Handler()
 	for _, target := range []string{"/v1/values/a", "/v1/values/a?raw=true"} {
-		resp := ask(t, h, formRequest("GET", target, ""))
-		if d := problemOf(t, resp); resp.StatusCode != 404 || d.Code != "no_value" {
+		resp := doRequest(t, h, formRequest("GET", target, ""))
+		if d := decodeProblem(t, resp); resp.StatusCode != 404 || d.Code != "no_value" {
 			t.Errorf("%s: %d %+v", target, resp.StatusCode, d)
 		}
 	}
 }
 
-// A lock may change often while somebody waits for its value.
-func TestValue_LockAloneChanges_WaitGoesOn(t *testing.T) {
-	check(t)
+// A lock may change many times while a client waits for its value to change.
+func TestValue_OnlyLockChanges_KeepsBlocking(t *testing.T) {
+	openAPIChecker(t)
 	synctest.Test(t, func(t *testing.T) {
 		value, node := lease.StoredValue{Version: 42, Wall: wall}, newFakeNode()
 		changes := 0
-		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 			if changes++; q.Values != (value.Version == 43) {
 				t.Errorf("query %d asks for the content: %v", changes, q.Values)
 			}
@@ -67,30 +67,30 @@ func TestValue_LockAloneChanges_WaitGoesOn(t *testing.T) {
 			if changes == 6 {
 				value.Version = 43
 			}
-			info := lease.Info{Name: "a", Index: uint64(changes), Stored: &value}
-			return lease.Answer{Index: 913, Info: &info}, locks.ReadInfo{Index: 913}, nil
+			info := lease.ResourceInfo{Name: "a", Index: uint64(changes), Value: &value}
+			return lease.QueryResult{Index: 913, Info: &info}, locks.ReadInfo{Index: 913}, nil
 		}
 		h, began := httpapi.New(httpapi.Config{Node: node}).Handler(), time.Now()
-		got := bodyOf(t, ask(t, h, formRequest("GET", "/v1/values/a?version=42&wait=30s", "")))
+		got := bodyOf(t, doRequest(t, h, formRequest("GET", "/v1/values/a?version=42&wait=30s", "")))
 		if took := time.Since(began); !strings.Contains(got, `"version":43`) || node.after != 5 || took < 5*time.Second || took > 7*time.Second {
 			t.Errorf("after %v, the last change known is %d: %s", took, node.after, got)
 		}
 	})
 }
 
-func TestValue_WaitIsOver_AnswersSameVersion(t *testing.T) {
-	check(t)
+func TestValue_WaitTimesOut_ReturnsSameVersion(t *testing.T) {
+	openAPIChecker(t)
 	synctest.Test(t, func(t *testing.T) {
-		node := valued(&lease.StoredValue{Version: 42, Wall: wall})
+		node := nodeWithValue(&lease.StoredValue{Version: 42, Wall: wall})
 		answer := node.query
-		node.query = func(ctx context.Context, q lease.Query, c locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
+		node.query = func(ctx context.Context, q lease.Query, c locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 			if !q.Values {
 				time.Sleep(node.waited)
 			}
 			return answer(ctx, q, c)
 		}
 		began := time.Now()
-		resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("GET", "/v1/values/a?version=42&wait=30s", ""))
+		resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("GET", "/v1/values/a?version=42&wait=30s", ""))
 		if took := time.Since(began); resp.StatusCode != 200 || took < 30*time.Second || took > 31*time.Second {
 			t.Errorf("%d after %v", resp.StatusCode, took)
 		}
@@ -99,7 +99,7 @@ func TestValue_WaitIsOver_AnswersSameVersion(t *testing.T) {
 
 // A value of 32 KiB fits whatever its bytes are, and however they are escaped.
 func TestValue_Largest_IsStoredInEachEncoding(t *testing.T) {
-	text := strings.Repeat("\x01", lease.MaxDataBytes)
+	text := strings.Repeat("\x01", lease.MaxLockValueBytes)
 	for name, c := range map[string]struct{ media, body, data string }{
 		"form":       {"application/x-www-form-urlencoded", "value=" + strings.Repeat("%01", len(text)), text},
 		"JSON":       {"application/json", `{"value":"` + strings.Repeat(`\u0001`, len(text)) + `"}`, text},
@@ -109,36 +109,36 @@ func TestValue_Largest_IsStoredInEachEncoding(t *testing.T) {
 		node := newFakeNode()
 		r := formRequest("PUT", "/v1/values/a", c.body)
 		r.Header.Set("Content-Type", c.media)
-		if resp := ask(t, httpapi.New(httpapi.Config{Node: node}).Handler(), r); resp.StatusCode != 200 {
+		if resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), r); resp.StatusCode != 200 {
 			t.Errorf("%s: %s", name, bodyOf(t, resp))
-		} else if got := node.last(t).Write.Data; got != c.data {
+		} else if got := node.lastCommand(t).Write.Data; got != c.data {
 			t.Errorf("%s: %d bytes", name, len(got))
 		}
 	}
 }
 
-// Values take memory until they are stored. Other large requests have room of their own.
-func TestValue_ManyAtOnce_LeaveRoomForLocks(t *testing.T) {
-	check(t)
+// Values occupy memory until they are stored. Other large requests have a separate budget.
+func TestValue_ManyConcurrentWrites_DoNotStarveLocks(t *testing.T) {
+	openAPIChecker(t)
 	testManyValues(t, "/v1/values/a", "value=", 429)
 	testManyValues(t, "/v1/kv/a", "", 500)
 }
 
-// testManyValues wants half of the requests to be refused with a status.
+// testManyValues expects half of the requests to be rejected with the given status.
 func testManyValues(t *testing.T, path, parameter string, refusal int) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
-		node.do = func(_ context.Context, c lease.Command) (locks.Outcome, error) {
+		node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 			if c.Op == lease.OpStore {
 				<-goOn
 			}
-			return granted(c), nil
+			return grantedResult(c), nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
-		codes := make(chan int, 2*httpapi.MaxWrites/httpapi.MaxBodyBytes)
+		codes := make(chan int, 2*httpapi.WriteBudgetBytes/httpapi.MaxBodyBytes)
 		for range cap(codes) {
 			go func() {
-				codes <- ask(t, h, formRequest("PUT", path, parameter+strings.Repeat("x", lease.MaxDataBytes))).StatusCode
+				codes <- doRequest(t, h, formRequest("PUT", path, parameter+strings.Repeat("x", lease.MaxLockValueBytes))).StatusCode
 			}()
 		}
 		time.Sleep(3 * time.Second)
@@ -146,7 +146,7 @@ func testManyValues(t *testing.T, path, parameter string, refusal int) {
 			t.Errorf("%s: %d of %d values were refused", path, refused, cap(codes))
 		}
 		large := formRequest("POST", "/v1/locks/b", "metadata.k="+strings.Repeat("x", 4000)+strings.Repeat("&", 1000))
-		if resp := ask(t, h, large); resp.StatusCode != 201 {
+		if resp := doRequest(t, h, large); resp.StatusCode != 201 {
 			t.Errorf("an acquire: %d", resp.StatusCode)
 		}
 		close(goOn)
@@ -163,17 +163,17 @@ func testManyValues(t *testing.T, path, parameter string, refusal int) {
 func TestValue_ConsulFlags_SurviveJSON(t *testing.T) {
 	const flags = 0xe0f69a2baa414de0
 	node := newFakeNode()
-	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.Answer, locks.ReadInfo, error) {
-		stored := &lease.StoredValue{Version: 1, Flags: flags, Ends: true}
-		return lease.Answer{Info: &lease.Info{Name: "a", Stored: stored}}, locks.ReadInfo{}, nil
+	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		stored := &lease.StoredValue{Version: 1, Flags: flags, Ephemeral: true}
+		return lease.QueryResult{Info: &lease.ResourceInfo{Name: "a", Value: stored}}, locks.ReadInfo{}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	body, _ := io.ReadAll(ask(t, h, formRequest("GET", "/v1/values/a", "")).Body)
+	body, _ := io.ReadAll(doRequest(t, h, formRequest("GET", "/v1/values/a", "")).Body)
 	if !strings.Contains(string(body), `"flags":"16210313421097356768","ephemeral":true`) {
 		t.Errorf("got %s", body)
 	}
-	ask(t, h, formRequest("PUT", "/v1/values/a", "value=x&flags=16210313421097356768"))
-	if got := node.last(t).Write.Flags; got != flags {
+	doRequest(t, h, formRequest("PUT", "/v1/values/a", "value=x&flags=16210313421097356768"))
+	if got := node.lastCommand(t).Write.Flags; got != flags {
 		t.Errorf("wrote flags %#x", got)
 	}
 }

@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// TestHoldersNeverExceedAnyHoldersLimit is property P1 in small: one rule for locks, shared locks
-// and semaphores.
-func TestHoldersNeverExceedAnyHoldersLimit(t *testing.T) {
+// This test checks property P1 on small cases: one admission rule covers locks, shared locks and semaphores.
+func TestAdmission_MixedLimits_EnforcesSmallestLimit(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		held  []uint32 // limits of those that hold; 0 is shared
-		limit uint32   // of the request
+		held  []uint32 // limits of the current holders; 0 is shared
+		limit uint32   // limit of the request
 		want  bool
 	}{
 		{"a free lock", nil, 1, true},
@@ -31,39 +30,39 @@ func TestHoldersNeverExceedAnyHoldersLimit(t *testing.T) {
 		{"a semaphore too small for the shared", []uint32{0, 0}, 2, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			for i, l := range c.held {
-				r.held(r.do(acquire("db", fmt.Sprint("h", i), limit(l))))
+				r.wantHeld(r.do(acquire("db", fmt.Sprint("h", i), limit(l))))
 			}
 			got := r.do(acquire("db", "new", limit(c.limit)))
 			if c.want {
-				r.held(got)
+				r.wantHeld(got)
 				return
 			}
 			r.want(got, LockHeld)
 			if len(got.Holders) != len(c.held) || got.RetryAfter != 15*time.Second {
 				t.Fatalf("refusal tells %d holders, retry after %v", len(got.Holders), got.RetryAfter)
 			}
-			r.want(r.do(renew("db", "new")), LeaseEnded) // a refused acquire leaves nothing behind
+			r.want(r.do(renew("db", "new")), LeaseEnded) // a rejected acquire leaves no lease behind
 		})
 	}
 }
 
-func TestStricterLimitIsLiftedWhenItsHolderLeaves(t *testing.T) {
-	r := newRig(t)
-	r.held(r.do(acquire("db", "a", limit(2))))
-	r.held(r.do(acquire("db", "b", limit(5))))
-	r.queued(r.do(acquire("db", "c", limit(5), wait)), 1)
-	r.queued(r.do(acquire("db", "d", limit(5), wait)), 2)
+func TestAdmission_StrictestHolderReleases_LiftsLimit(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("db", "a", limit(2))))
+	r.wantHeld(r.do(acquire("db", "b", limit(5))))
+	r.wantQueued(r.do(acquire("db", "c", limit(5), wait)), 1)
+	r.wantQueued(r.do(acquire("db", "d", limit(5), wait)), 2)
 	r.do(release("db", "a"))
 	r.wantHolders("db", "b", "c", "d")
 }
 
-func TestQueuedWriterHoldsBackLaterReaders(t *testing.T) {
-	r := newRig(t)
-	r.held(r.do(acquire("doc", "r1", shared)))
-	r.queued(r.do(acquire("doc", "w", wait)), 1)
-	r.queued(r.do(acquire("doc", "r2", shared, wait)), 2)
+func TestAdmission_QueuedWriter_BlocksLaterReaders(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("doc", "r1", shared)))
+	r.wantQueued(r.do(acquire("doc", "w", wait)), 1)
+	r.wantQueued(r.do(acquire("doc", "r2", shared, wait)), 2)
 	r.want(r.do(acquire("doc", "r3", shared)), LockHeld)
 	r.do(release("doc", "r1"))
 	r.wantHolders("doc", "w")
@@ -71,17 +70,17 @@ func TestQueuedWriterHoldsBackLaterReaders(t *testing.T) {
 	r.wantHolders("doc", "r2")
 }
 
-func TestReadersBehindWriterEnterWhenItGivesUp(t *testing.T) {
+func TestAdmission_QueuedWriterWithdraws_GrantsReaders(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		end  func(*rig)
+		end  func(*fixture)
 	}{
-		{"hang-up", func(r *rig) { r.do(disconnect("doc", "w", 7)) }},
-		{"release", func(r *rig) { r.do(release("doc", "w")) }},
-		{"revocation", func(r *rig) { r.do(onLease(OpRevokeLease, "w")) }},
+		{"hang-up", func(r *fixture) { r.do(disconnect("doc", "w", 7)) }},
+		{"release", func(r *fixture) { r.do(release("doc", "w")) }},
+		{"revocation", func(r *fixture) { r.do(onLease(OpRevokeLease, "w")) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			r.do(acquire("doc", "r1", shared))
 			r.do(acquire("doc", "w", wait, attempt(7)))
 			r.do(acquire("doc", "r2", shared, wait))
@@ -93,41 +92,40 @@ func TestReadersBehindWriterEnterWhenItGivesUp(t *testing.T) {
 	}
 }
 
-// TestWaitersAreGrantedInOrderOfArrival is property P6.
-func TestWaitersAreGrantedInOrderOfArrival(t *testing.T) {
-	r := newRig(t)
+// This test checks property P6.
+func TestAdmission_Waiters_GrantedInFIFOOrder(t *testing.T) {
+	r := newFixture(t)
 	r.do(acquire("db", "a"))
 	for i, name := range []string{"b", "c", "d"} {
-		r.queued(r.do(acquire("db", name, wait)), i+1)
+		r.wantQueued(r.do(acquire("db", name, wait)), i+1)
 	}
 	r.do(release("db", "c")) // leaves the queue
-	r.queued(r.do(acquire("db", "e", wait)), 3)
+	r.wantQueued(r.do(acquire("db", "e", wait)), 3)
 	for _, next := range []string{"b", "d", "e"} {
-		holder, _ := r.s.places.Get(r.s.name(nameKey{Locks, "db"}).holder)
+		holder, _ := r.s.claims.Get(r.s.resource(resourceKey{Locks, "db"}).firstHolder)
 		r.want(r.do(Command{Op: OpRelease, Space: Locks, Name: "db", Lease: holder.lease}), OK)
 		r.wantHolders("db", next)
 	}
 }
 
-// TestReleaseAndAcquireInOneEntryKeepTheOrder: a newcomer in the very entry of a release does not
-// overtake.
-func TestReleaseAndAcquireInOneEntryKeepTheOrder(t *testing.T) {
-	r := newRig(t)
+// A new request in the same entry as a release must not overtake the waiters.
+func TestAdmission_ReleaseAndAcquireInOneEntry_KeepsFIFO(t *testing.T) {
+	r := newFixture(t)
 	r.do(acquire("db", "a"))
 	r.do(acquire("db", "b", wait))
-	got := r.together(release("db", "a"), acquire("db", "c"), acquire("db", "d", wait))
+	got := r.doBatch(release("db", "a"), acquire("db", "c"), acquire("db", "d", wait))
 	r.want(got[1], LockHeld)
-	r.queued(got[2], 1)
+	r.wantQueued(got[2], 1)
 	r.wantHolders("db", "b")
 }
 
-func TestLocksAndElectionsHaveSeparateNames(t *testing.T) {
-	r := newRig(t)
-	r.held(r.do(acquire("x", "a")))
-	r.held(r.do(campaign("x", "b")))
+func TestAdmission_LocksAndElections_HaveSeparateNamespaces(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("x", "a")))
+	r.wantHeld(r.do(campaign("x", "b")))
 }
 
-func TestEveryNameHasAMostOfHolders(t *testing.T) {
+func TestAdmission_SharedLock_EnforcesMaxHolders(t *testing.T) {
 	s := New()
 	settings := DefaultSettings()
 	s.Apply(1, 1, Entry{Term: 1, Commands: []Command{{Op: OpConfigure, Settings: &settings}, {Op: OpOpenSession}}})

@@ -10,8 +10,8 @@ import (
 
 const manyLeases = 100_000
 
-// crowd makes a state in which many leases hold a lock each.
-func crowd(b testing.TB, count int) (*State, []ID) {
+// newStateWithLeases returns a state in which count leases each hold a lock.
+func newStateWithLeases(b testing.TB, count int) (*State, []ID) {
 	b.Helper()
 	s := New()
 	settings := DefaultSettings()
@@ -27,22 +27,22 @@ func crowd(b testing.TB, count int) (*State, []ID) {
 	return s, ids
 }
 
-// apply applies one command in an entry of its own; earlier answers are forgotten, as by a sidecar
-// that has them.
+// apply applies one command in its own entry and acknowledges all earlier results, as a node that has received them
+// would.
 func apply(s *State, seq uint64, c Command) Result {
-	c.Identity = Identity{Session: 1, Seq: seq, Low: seq}
-	alone[0] = c
-	results, _ := s.Apply(s.Index()+1, 1, Entry{Term: 1, Now: s.Now() + 1000, Commands: alone[:]})
+	c.CommandID = CommandID{Session: 1, Seq: seq, MinPendingSeq: seq}
+	singleCommand[0] = c
+	results, _ := s.Apply(s.Index()+1, 1, Entry{Term: 1, Now: s.Now() + 1000, Commands: singleCommand[:]})
 	return results[0]
 }
 
-// alone has the command of apply. It is allocated once, so that only Apply itself is measured.
-var alone [1]Command
+// singleCommand is the command buffer of apply. It is allocated once, so that only Apply itself is measured.
+var singleCommand [1]Command
 
-// BenchmarkAcquireRelease is the plain cycle with a fresh lease each time, an entry a command,
-// beside 100,000 held locks.
+// BenchmarkAcquireRelease measures an acquire and release with a new lease each time and one command per entry, while
+// 100,000 other locks are held.
 func BenchmarkAcquireRelease(b *testing.B) {
-	s, _ := crowd(b, manyLeases)
+	s, _ := newStateWithLeases(b, manyLeases)
 	names := make([]ID, 1024)
 	seq := uint64(manyLeases)
 	b.ReportAllocs()
@@ -66,10 +66,10 @@ func BenchmarkAcquireRelease(b *testing.B) {
 	}
 }
 
-// BenchmarkRenew renews one of 100,000 leases after the other, 512 in an entry as under load; a
-// unit is one renewal.
+// BenchmarkRenew renews 100,000 leases in turn, with 512 renewals per entry as under load. One operation is one
+// renewal.
 func BenchmarkRenew(b *testing.B) {
-	s, ids := crowd(b, manyLeases)
+	s, ids := newStateWithLeases(b, manyLeases)
 	const batch = 512
 	names := make([]string, len(ids))
 	for i := range names {
@@ -80,7 +80,7 @@ func BenchmarkRenew(b *testing.B) {
 	commands := make([]Command, 0, batch)
 	for i := 0; b.Loop(); i++ {
 		seq++
-		commands = append(commands, Command{Identity: Identity{Session: 1, Seq: seq, Low: seq - min(seq, batch)}, Op: OpRenew,
+		commands = append(commands, Command{CommandID: CommandID{Session: 1, Seq: seq, MinPendingSeq: seq - min(seq, batch)}, Op: OpRenew,
 			Space: Locks,
 			Name:  names[i%len(ids)], Lease: ids[i%len(ids)]})
 		if len(commands) < batch {
@@ -94,19 +94,18 @@ func BenchmarkRenew(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshotClone is what a snapshot costs the apply loop.
+// BenchmarkSnapshotClone measures how long taking a snapshot blocks the apply loop.
 func BenchmarkSnapshotClone(b *testing.B) {
-	s, _ := crowd(b, manyLeases)
+	s, _ := newStateWithLeases(b, manyLeases)
 	b.ReportAllocs()
 	for b.Loop() {
 		_ = s.Snapshot()
 	}
 }
 
-// BenchmarkApplyAfterSnapshot is a renewal just after a snapshot was taken: the price of copying on
-// write.
+// BenchmarkApplyAfterSnapshot measures a renewal right after a snapshot, which pays for copy-on-write.
 func BenchmarkApplyAfterSnapshot(b *testing.B) {
-	s, ids := crowd(b, manyLeases)
+	s, ids := newStateWithLeases(b, manyLeases)
 	seq := uint64(manyLeases)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
@@ -119,7 +118,7 @@ func BenchmarkApplyAfterSnapshot(b *testing.B) {
 
 // BenchmarkSnapshotWrite streams 100,000 leases with their locks.
 func BenchmarkSnapshotWrite(b *testing.B) {
-	s, _ := crowd(b, manyLeases)
+	s, _ := newStateWithLeases(b, manyLeases)
 	snap := s.Snapshot()
 	size, err := snap.WriteTo(io.Discard)
 	if err != nil {
@@ -137,7 +136,7 @@ func BenchmarkSnapshotWrite(b *testing.B) {
 // BenchmarkRestore reads a snapshot of a million leases with their locks, as a node does when it
 // starts.
 func BenchmarkRestore(b *testing.B) {
-	s, _ := crowd(b, 1_000_000)
+	s, _ := newStateWithLeases(b, 1_000_000)
 	whole := snapshotBytes(b, s.Snapshot())
 	b.SetBytes(int64(len(whole)))
 	b.ReportAllocs()
@@ -152,7 +151,7 @@ func BenchmarkRestore(b *testing.B) {
 func BenchmarkDecodeEntry(b *testing.B) {
 	e := Entry{Term: 3, Now: 5, Wall: 1_763_846_400_000_000}
 	for i := range uint64(512) {
-		e.Commands = append(e.Commands, Command{Identity: Identity{Session: 7, Seq: 1_000_000 + i, Low: 999_000}, Op: OpRenew,
+		e.Commands = append(e.Commands, Command{CommandID: CommandID{Session: 7, Seq: 1_000_000 + i, MinPendingSeq: 999_000}, Op: OpRenew,
 			Space: Locks, Name: "orders:nightly", Lease: id("lease")})
 	}
 	encoded := AppendEntry(nil, &e)

@@ -14,12 +14,12 @@ var ErrCorrupt = errors.New("corrupt data")
 // what it does not understand, its state would diverge from the other replicas.
 var ErrNewer = errors.New("written by a newer version of sidelock; upgrade this node")
 
-// checkVersion returns an error unless the format of an entry or a snapshot is ours.
-func checkVersion(format, ours uint8) error {
+// checkVersion returns an error unless an entry or snapshot has the format version that this build supports.
+func checkVersion(format, supported uint8) error {
 	switch {
-	case format > ours:
+	case format > supported:
 		return fmt.Errorf("format %d: %w", format, ErrNewer)
-	case format < ours:
+	case format < supported:
 		return fmt.Errorf(
 			"format %d is from before the first release and is not read any more; move the data directory away: %w",
 			format, ErrCorrupt)
@@ -27,24 +27,24 @@ func checkVersion(format, ours uint8) error {
 	return nil
 }
 
-// codec encodes or decodes values. For each type, one method lists the fields, for both directions:
+// codec encodes or decodes values. Each type has a single method that lists its fields and serves both directions:
 //
 //	func (c *codec) pair(p *Pair) {
-//		text(c, &p.Key)
-//		text(c, &p.Value)
+//		str(c, &p.Key)
+//		str(c, &p.Value)
 //	}
 //
-// Encoding appends to out and changes no field. Decoding removes from in, and sets each field.
-// After the first error it sets fields to zero, so callers check the error once.
+// Encoding appends to out and does not modify the value. Decoding consumes in and sets each field. After the first
+// error all further fields are set to zero, so callers need to check the error only once.
 type codec struct {
-	decodes bool
-	out     []byte
-	in      string
-	clones  bool // decoded strings do not share memory with in
-	err     error
+	decoding     bool
+	out          []byte
+	in           string
+	cloneStrings bool // decoded strings do not share memory with in
+	err          error
 }
 
-func decoder(in string) codec { return codec{decodes: true, in: in} }
+func newDecoder(in string) codec { return codec{decoding: true, in: in} }
 
 func (c *codec) fail(err error) {
 	if c.err == nil {
@@ -53,8 +53,8 @@ func (c *codec) fail(err error) {
 	c.in = ""
 }
 
-// end returns the first error, or ErrCorrupt if bytes are left over.
-func (c *codec) end(what string) error {
+// finish returns the first error, or ErrCorrupt if any input is left over.
+func (c *codec) finish(what string) error {
 	if c.err == nil && len(c.in) > 0 {
 		c.err = ErrCorrupt
 	}
@@ -64,30 +64,30 @@ func (c *codec) end(what string) error {
 	return nil
 }
 
-// number codes an unsigned number as a varint.
-func number[T ~uint64 | ~uint32 | ~int](c *codec, v *T) {
-	if !c.decodes {
+// uvarint encodes or decodes an unsigned integer as a varint.
+func uvarint[T ~uint64 | ~uint32 | ~int](c *codec, v *T) {
+	if !c.decoding {
 		c.out = binary.AppendUvarint(c.out, uint64(*v))
 		return
 	}
-	n := c.varint()
+	n := c.readUvarint()
 	if *v = T(n); uint64(*v) != n {
 		c.fail(ErrCorrupt)
 	}
 }
 
-// signed codes a number that may be negative as a zigzag varint.
-func signed[T ~int64](c *codec, v *T) {
-	if !c.decodes {
+// varint encodes or decodes a signed integer as a zigzag varint.
+func varint[T ~int64](c *codec, v *T) {
+	if !c.decoding {
 		c.out = binary.AppendVarint(c.out, int64(*v))
 		return
 	}
-	n := c.varint()
+	n := c.readUvarint()
 	*v = T(int64(n>>1) ^ -int64(n&1))
 }
 
-// varint decodes a varint. Each number has one encoding, so longer ones are corrupt.
-func (c *codec) varint() uint64 {
+// readUvarint decodes a varint. Only the shortest encoding of a number is valid; longer ones are treated as corrupt.
+func (c *codec) readUvarint() uint64 {
 	v := uint64(0)
 	for i := range min(len(c.in), binary.MaxVarintLen64) {
 		b := c.in[i]
@@ -104,10 +104,10 @@ func (c *codec) varint() uint64 {
 	return 0
 }
 
-// octet codes a number of one byte.
-func octet[T ~uint8](c *codec, v *T) {
+// u8 encodes or decodes a single byte.
+func u8[T ~uint8](c *codec, v *T) {
 	switch {
-	case !c.decodes:
+	case !c.decoding:
 		c.out = append(c.out, byte(*v))
 	case c.in == "":
 		c.fail(ErrCorrupt)
@@ -123,8 +123,8 @@ func (c *codec) flag(v *bool) {
 	if *v {
 		b = 1
 	}
-	octet(c, &b)
-	if !c.decodes {
+	u8(c, &b)
+	if !c.decoding {
 		return
 	}
 	if *v = b == 1; b > 1 {
@@ -132,36 +132,36 @@ func (c *codec) flag(v *bool) {
 	}
 }
 
-// length codes the length of a string or a list, whose elements take at least one byte each. So a
-// corrupt length cannot cause a large allocation.
+// length encodes or decodes the length of a string or list. Every element takes at least one byte, so a length that
+// exceeds the remaining input is rejected and cannot cause a large allocation.
 func (c *codec) length(n int) int {
-	number(c, &n)
-	if c.decodes && (n < 0 || n > len(c.in)) {
+	uvarint(c, &n)
+	if c.decoding && (n < 0 || n > len(c.in)) {
 		c.fail(ErrCorrupt)
 		return 0
 	}
 	return n
 }
 
-// text codes a string with its length in front.
-func text[T ~string](c *codec, v *T) {
+// str encodes or decodes a length-prefixed string.
+func str[T ~string](c *codec, v *T) {
 	n := c.length(len(*v))
-	if !c.decodes {
+	if !c.decoding {
 		c.out = append(c.out, *v...)
 		return
 	}
 	s := c.in[:n]
 	c.in = c.in[n:]
-	if c.clones {
+	if c.cloneStrings {
 		s = strings.Clone(s)
 	}
 	*v = T(s)
 }
 
-// list codes a list with its length in front. It decodes an empty list as nil.
+// list encodes or decodes a length-prefixed list. An empty list is decoded as nil.
 func list[T any](c *codec, v *[]T, element func(*T)) {
 	n := c.length(len(*v))
-	if c.decodes {
+	if c.decoding {
 		*v = nil
 		if n > 0 {
 			*v = make([]T, n)
@@ -172,7 +172,7 @@ func list[T any](c *codec, v *[]T, element func(*T)) {
 	}
 }
 
-// optional codes a value that may be missing.
+// optional encodes or decodes a pointer that may be nil.
 func optional[T any](c *codec, v **T, value func(*T)) {
 	present := *v != nil
 	if c.flag(&present); present {
@@ -180,17 +180,17 @@ func optional[T any](c *codec, v **T, value func(*T)) {
 	}
 }
 
-// pointer codes a value that is not missing.
+// pointer encodes or decodes a non-nil pointer.
 func pointer[T any](c *codec, v **T, value func(*T)) {
-	if c.decodes {
+	if c.decoding {
 		*v = new(T)
 	}
 	value(*v)
 }
 
-func (c *codec) numbers(v *numbers) {
-	text(c, v)
-	if len(*v)%numberBytes != 0 {
+func (c *codec) uint64List(v *uint64List) {
+	str(c, v)
+	if len(*v)%uint64Size != 0 {
 		c.fail(ErrCorrupt)
 		*v = ""
 	}
@@ -198,7 +198,7 @@ func (c *codec) numbers(v *numbers) {
 
 func (c *codec) pairs(v *[]Pair) {
 	list(c, v, func(p *Pair) {
-		text(c, &p.Key)
-		text(c, &p.Value)
+		str(c, &p.Key)
+		str(c, &p.Value)
 	})
 }

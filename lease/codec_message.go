@@ -11,60 +11,60 @@ const entryVersion = 10
 
 // AppendEntry appends the encoding of an entry to b.
 func AppendEntry(b []byte, e *Entry) []byte {
-	c := codec{out: AppendEntryHead(b, e.Term, e.Now, e.Wall, len(e.Commands))}
+	c := codec{out: AppendEntryHeader(b, e.Term, e.Now, e.Wall, len(e.Commands))}
 	for i := range e.Commands {
 		c.command(&e.Commands[i])
 	}
 	return c.out
 }
 
-// AppendEntryHead appends the header of an entry with n commands. Exactly n commands from
+// AppendEntryHeader appends the header of an entry with n commands. Exactly n commands from
 // [Append] must follow. A batch can thus be built from encoded commands without decoding them.
-func AppendEntryHead(b []byte, term uint64, now Time, wall int64, n int) []byte {
+func AppendEntryHeader(b []byte, term uint64, now Time, wall int64, n int) []byte {
 	c := codec{out: append(b, entryVersion)}
-	c.entryHead(&Entry{Term: term, Now: now, Wall: wall})
+	c.entryHeader(&Entry{Term: term, Now: now, Wall: wall})
 	c.length(n)
 	return c.out
 }
 
-func (c *codec) entryHead(e *Entry) {
-	number(c, &e.Term)
-	signed(c, &e.Now)
-	signed(c, &e.Wall)
+func (c *codec) entryHeader(e *Entry) {
+	uvarint(c, &e.Term)
+	varint(c, &e.Now)
+	varint(c, &e.Wall)
 }
 
 // DecodeEntry decodes an entry. It returns [ErrNewer] for a format, an operation or a field that
 // this build does not know, and [ErrCorrupt] for invalid data.
 func DecodeEntry(b []byte) (Entry, error) {
-	c := decoder(string(b))
-	c.clones = true // a string that the state or a caller keeps does not keep the whole entry
+	c := newDecoder(string(b))
+	c.cloneStrings = true // so that a retained string does not pin the whole entry in memory
 	var version uint8
-	octet(&c, &version)
+	u8(&c, &version)
 	if err := checkVersion(version, entryVersion); err != nil {
 		c.fail(err)
 	}
 	var e Entry
-	c.entryHead(&e)
+	c.entryHeader(&e)
 	list(&c, &e.Commands, func(m *Command) { c.command(m) })
-	if err := c.end("entry"); err != nil {
+	if err := c.finish("entry"); err != nil {
 		return Entry{}, err
 	}
 	return e, nil
 }
 
-// command codes the identity, a varint with one bit for each optional field that is set, and the values
-// of those fields. A later release adds its fields at the end.
+// command encodes or decodes the operation and command ID, a varint bitmap of the optional fields that are set, and
+// the values of those fields. New fields must be added at the end.
 func (c *codec) command(m *Command) {
-	octet(c, &m.Op)
-	number(c, &m.Session)
-	number(c, &m.Seq)
-	number(c, &m.Low)
+	u8(c, &m.Op)
+	uvarint(c, &m.Session)
+	uvarint(c, &m.Seq)
+	uvarint(c, &m.MinPendingSeq)
 	start, set, bit := len(c.out), uint64(0), uint64(1)
-	if c.decodes {
-		set = c.varint()
+	if c.decoding {
+		set = c.readUvarint()
 	}
-	value := func(given bool, code func()) {
-		if given && !c.decodes {
+	value := func(present bool, code func()) {
+		if present && !c.decoding {
 			set |= bit
 		}
 		if set&bit != 0 {
@@ -74,50 +74,50 @@ func (c *codec) command(m *Command) {
 	}
 	flag := func(v *bool) {
 		value(*v, func() {
-			if c.decodes {
+			if c.decoding {
 				*v = true
 			}
 		})
 	}
 	value(m.Level != 0, func() { c.level(&m.Level) })
-	value(m.Space != 0, func() { octet(c, &m.Space) })
-	value(m.Name != "", func() { text(c, &m.Name) })
-	value(m.Lease != "", func() { text(c, &m.Lease) })
-	value(m.Owner != "", func() { text(c, &m.Owner) })
-	value(m.TTL != 0, func() { signed(c, &m.TTL) })
-	value(m.Limit != 0, func() { number(c, &m.Limit) })
-	value(m.Attempt != 0, func() { number(c, &m.Attempt) })
-	value(m.Given != 0, func() { number(c, &m.Given) })
+	value(m.Space != 0, func() { u8(c, &m.Space) })
+	value(m.Name != "", func() { str(c, &m.Name) })
+	value(m.Lease != "", func() { str(c, &m.Lease) })
+	value(m.Owner != "", func() { str(c, &m.Owner) })
+	value(m.TTL != 0, func() { varint(c, &m.TTL) })
+	value(m.Limit != 0, func() { uvarint(c, &m.Limit) })
+	value(m.Attempt != 0, func() { uvarint(c, &m.Attempt) })
+	value(m.Fields != 0, func() { uvarint(c, &m.Fields) })
 	flag(&m.Wait)
-	value(m.Token != 0, func() { number(c, &m.Token) })
-	value(m.Value != "", func() { text(c, &m.Value) })
+	value(m.Token != 0, func() { uvarint(c, &m.Token) })
+	value(m.Value != "", func() { str(c, &m.Value) })
 	value(len(m.Renewals) > 0, func() { c.renewals(&m.Renewals) })
-	value(m.Account != "", func() { text(c, &m.Account) })
-	value(m.Quota != 0, func() { number(c, &m.Quota) })
+	value(m.KeyName != "", func() { str(c, &m.KeyName) })
+	value(m.Quota != 0, func() { uvarint(c, &m.Quota) })
 	value(m.Round != nil, func() { pointer(c, &m.Round, c.roundRequest) })
 	value(len(m.Metadata) > 0, func() { c.pairs(&m.Metadata) })
 	flag(&m.Hold)
-	flag(&m.Told)
-	flag(&m.Latest)
-	value(m.Cancel != 0, func() { number(c, &m.Cancel) })
-	value(m.Why != "", func() { text(c, &m.Why) })
+	flag(&m.GrantDelivered)
+	flag(&m.SupersedesEarlier)
+	value(m.CancelSeq != 0, func() { uvarint(c, &m.CancelSeq) })
+	value(m.Message != "", func() { str(c, &m.Message) })
 	flag(&m.Immediate)
-	flag(&m.Unused)
-	value(m.Node != "", func() { text(c, &m.Node) })
+	flag(&m.NotStarted)
+	value(m.Node != "", func() { str(c, &m.Node) })
 	value(m.Settings != nil, func() { pointer(c, &m.Settings, c.settings) })
-	value(len(m.More) > 0, func() { c.names(&m.More) })
-	value(m.Exit != nil, func() { pointer(c, &m.Exit, func(code *uint8) { octet(c, code) }) })
-	value(m.IfVersion != nil, func() { pointer(c, &m.IfVersion, func(v *Version) { number(c, v) }) })
+	value(len(m.ExtraNames) > 0, func() { c.names(&m.ExtraNames) })
+	value(m.ExitCode != nil, func() { pointer(c, &m.ExitCode, func(code *uint8) { u8(c, code) }) })
+	value(m.IfVersion != nil, func() { pointer(c, &m.IfVersion, func(v *Version) { uvarint(c, v) }) })
 	value(m.Write != nil, func() { pointer(c, &m.Write, c.write) })
-	value(m.IfIndex != nil, func() { pointer(c, &m.IfIndex, func(index *uint64) { number(c, index) }) })
+	value(m.IfIndex != nil, func() { pointer(c, &m.IfIndex, func(index *uint64) { uvarint(c, index) }) })
 	flag(&m.Force)
 	flag(&m.DeleteValue)
 	flag(&m.Reclaim)
-	value(m.LockDelay != 0, func() { signed(c, &m.LockDelay) })
-	value(m.Nonce != 0, func() { number(c, &m.Nonce) })
-	value(m.MinToken != 0, func() { number(c, &m.MinToken) })
-	value(m.Salt != 0, func() { number(c, &m.Salt) })
-	if !c.decodes {
+	value(m.LockDelay != 0, func() { varint(c, &m.LockDelay) })
+	value(m.Nonce != 0, func() { uvarint(c, &m.Nonce) })
+	value(m.MinToken != 0, func() { uvarint(c, &m.MinToken) })
+	value(m.Salt != 0, func() { uvarint(c, &m.Salt) })
+	if !c.decoding {
 		var buf [binary.MaxVarintLen64]byte
 		c.out = slices.Insert(c.out, start, binary.AppendUvarint(buf[:0], set)...)
 	} else if c.err == nil && (set >= bit || !m.Op.known()) {
@@ -125,47 +125,47 @@ func (c *codec) command(m *Command) {
 	}
 }
 
-func (c *codec) names(v *[]string) { list(c, v, func(name *string) { text(c, name) }) }
+func (c *codec) names(v *[]string) { list(c, v, func(name *string) { str(c, name) }) }
 
 func (c *codec) write(w *Write) {
-	text(c, &w.Data)
-	number(c, &w.Flags)
-	c.flag(&w.Ends)
-	c.added()
+	str(c, &w.Data)
+	uvarint(c, &w.Flags)
+	c.flag(&w.Ephemeral)
+	c.extensionFields()
 }
 
 func (c *codec) roundRequest(q *RoundRequest) {
-	text(c, &q.Name)
-	number(c, &q.Runs)
-	signed(c, &q.Next)
-	c.added()
+	str(c, &q.Name)
+	uvarint(c, &q.MaxRuns)
+	varint(c, &q.NextDue)
+	c.extensionFields()
 }
 
 func (c *codec) renewals(v *[]Renewal) {
 	list(c, v, func(r *Renewal) {
-		octet(c, &r.Space)
-		text(c, &r.Name)
-		c.names(&r.More)
-		text(c, &r.Lease)
-		number(c, &r.Attempt)
+		u8(c, &r.Space)
+		str(c, &r.Name)
+		c.names(&r.ExtraNames)
+		str(c, &r.Lease)
+		uvarint(c, &r.Attempt)
 		c.flag(&r.Hold)
-		c.added()
+		c.extensionFields()
 	})
 }
 
 func (c *codec) settings(s *Settings) {
-	signed(c, &s.MinTTL)
-	number(c, &s.MaxLeases)
-	number(c, &s.MaxBytes)
-	number(c, &s.MaxWaiters)
-	number(c, &s.MaxFree)
-	number(c, &s.MaxRecent)
-	c.added()
+	varint(c, &s.MinTTL)
+	uvarint(c, &s.MaxLeases)
+	uvarint(c, &s.MaxBytes)
+	uvarint(c, &s.MaxWaiters)
+	uvarint(c, &s.MaxIdle)
+	uvarint(c, &s.MaxTombstones)
+	c.extensionFields()
 }
 
-// Message is a type that sidecars send to each other, or an event.
+// Message is the set of types that nodes send to each other, plus Event.
 type Message interface {
-	*Command | *Result | *Query | *Answer | *Event
+	*Command | *Result | *Query | *QueryResult | *Event
 }
 
 // Append appends the encoding of a message to b.
@@ -177,9 +177,9 @@ func Append[M Message](b []byte, m M) []byte {
 
 // Decode decodes a message. It returns an error if bytes are left over.
 func Decode[M Message](b []byte, m M) error {
-	c := decoder(string(b))
+	c := newDecoder(string(b))
 	c.message(m)
-	return c.end("message")
+	return c.finish("message")
 }
 
 func (c *codec) message(m any) {
@@ -190,188 +190,188 @@ func (c *codec) message(m any) {
 		c.result(m)
 	case *Query:
 		c.query(m)
-	case *Answer:
-		c.answer(m)
+	case *QueryResult:
+		c.queryResult(m)
 	case *Event:
 		c.event(m)
 	}
 }
 
 func (c *codec) result(r *Result) {
-	text(c, &r.Code)
-	number(c, &r.Index)
+	str(c, &r.Code)
+	uvarint(c, &r.Index)
 	c.flag(&r.Created)
-	octet(c, &r.Standing)
-	text(c, &r.Lease)
-	text(c, &r.Owner)
-	number(c, &r.Token)
-	number(c, &r.Limit)
-	signed(c, &r.TTL)
-	signed(c, &r.Remaining)
-	text(c, &r.Value)
+	u8(c, &r.State)
+	str(c, &r.Lease)
+	str(c, &r.Owner)
+	uvarint(c, &r.Token)
+	uvarint(c, &r.Limit)
+	varint(c, &r.TTL)
+	varint(c, &r.Remaining)
+	str(c, &r.Value)
 	c.pairs(&r.Metadata)
-	number(c, &r.Position)
+	uvarint(c, &r.Position)
 	c.flag(&r.Explicit)
-	c.placeList(&r.Places)
-	octet(c, &r.Reason)
-	signed(c, &r.EndedAgo)
-	text(c, &r.Why)
+	c.claimList(&r.Claims)
+	u8(c, &r.Reason)
+	varint(c, &r.EndedAgo)
+	str(c, &r.Message)
 	c.holders(&r.Holders)
-	number(c, &r.QueueLength)
-	signed(c, &r.RetryAfter)
-	text(c, &r.Param)
-	octet(c, &r.Detail)
-	number(c, &r.Max)
-	signed(c, &r.MinTTL)
-	number(c, &r.NameIndex)
-	number(c, &r.Version)
+	uvarint(c, &r.QueueLength)
+	varint(c, &r.RetryAfter)
+	str(c, &r.Param)
+	u8(c, &r.Detail)
+	uvarint(c, &r.Max)
+	varint(c, &r.MinTTL)
+	uvarint(c, &r.NameIndex)
+	uvarint(c, &r.Version)
 	c.flag(&r.Deleted)
-	signed(c, &r.FreeIn)
-	number(c, &r.Session)
+	varint(c, &r.FreeIn)
+	uvarint(c, &r.Session)
 	optional(c, &r.Settings, c.settings)
-	signed(c, &r.Left)
-	list(c, &r.Kept, func(k *Kept) {
-		text(c, &k.Code)
-		octet(c, &k.Standing)
-		number(c, &k.Token)
-		signed(c, &k.Remaining)
-		number(c, &k.Position)
-		octet(c, &k.Reason)
-		text(c, &k.Why)
-		text(c, &k.Owner)
-		number(c, &k.Limit)
-		c.added()
+	varint(c, &r.RemainingBefore)
+	list(c, &r.Renewals, func(k *RenewalResult) {
+		str(c, &k.Code)
+		u8(c, &k.State)
+		uvarint(c, &k.Token)
+		varint(c, &k.Remaining)
+		uvarint(c, &k.Position)
+		u8(c, &k.Reason)
+		str(c, &k.Message)
+		str(c, &k.Owner)
+		uvarint(c, &k.Limit)
+		c.extensionFields()
 	})
-	c.added()
+	c.extensionFields()
 }
 
-func (c *codec) placeList(v *[]Place) {
-	list(c, v, func(p *Place) {
-		octet(c, &p.Space)
-		text(c, &p.Name)
-		octet(c, &p.Standing)
-		number(c, &p.Token)
-		number(c, &p.Position)
-		c.added()
+func (c *codec) claimList(v *[]Claim) {
+	list(c, v, func(p *Claim) {
+		u8(c, &p.Space)
+		str(c, &p.Name)
+		u8(c, &p.State)
+		uvarint(c, &p.Token)
+		uvarint(c, &p.Position)
+		c.extensionFields()
 	})
 }
 
 func (c *codec) holders(v *[]Holder) {
 	list(c, v, func(h *Holder) {
-		text(c, &h.Owner)
-		number(c, &h.Token)
-		number(c, &h.Limit)
-		signed(c, &h.Held)
-		signed(c, &h.Waiting)
-		signed(c, &h.ExpiresIn)
-		signed(c, &h.LastRenewed)
-		signed(c, &h.GrantedWall)
-		number(c, &h.GrantIndex)
-		text(c, &h.Via)
-		text(c, &h.Value)
+		str(c, &h.Owner)
+		uvarint(c, &h.Token)
+		uvarint(c, &h.Limit)
+		varint(c, &h.Held)
+		varint(c, &h.Waiting)
+		varint(c, &h.ExpiresIn)
+		varint(c, &h.LastRenewed)
+		varint(c, &h.GrantedWall)
+		uvarint(c, &h.GrantIndex)
+		str(c, &h.Via)
+		str(c, &h.Value)
 		c.pairs(&h.Metadata)
-		octet(c, &h.Ended)
-		c.added()
+		u8(c, &h.EndReason)
+		c.extensionFields()
 	})
 }
 
 func (c *codec) query(q *Query) {
-	octet(c, &q.Kind)
-	octet(c, &q.Space)
-	text(c, &q.Name)
-	text(c, &q.Lease)
-	number(c, &q.Token)
-	text(c, &q.Prefix)
-	text(c, &q.After)
-	number(c, &q.Limit)
+	u8(c, &q.Kind)
+	u8(c, &q.Space)
+	str(c, &q.Name)
+	str(c, &q.Lease)
+	uvarint(c, &q.Token)
+	str(c, &q.Prefix)
+	str(c, &q.After)
+	uvarint(c, &q.Limit)
 	c.flag(&q.InUse)
 	c.flag(&q.Rounds)
 	c.flag(&q.Values)
 	c.flag(&q.Tagged)
-	c.added()
+	c.extensionFields()
 }
 
-func (c *codec) answer(a *Answer) {
-	text(c, &a.Code)
-	number(c, &a.Index)
-	signed(c, &a.Now)
-	optional(c, &a.Info, c.info)
-	list(c, &a.Infos, c.info)
-	text(c, &a.Next)
-	optional(c, &a.Lease, c.result)
-	list(c, &a.History, c.event)
-	list(c, &a.Notable, c.event)
-	number(c, &a.Places)
-	number(c, &a.Valued)
-	c.added()
+func (c *codec) queryResult(r *QueryResult) {
+	str(c, &r.Code)
+	uvarint(c, &r.Index)
+	varint(c, &r.Now)
+	optional(c, &r.Info, c.resourceInfo)
+	list(c, &r.Infos, c.resourceInfo)
+	str(c, &r.Next)
+	optional(c, &r.Lease, c.result)
+	list(c, &r.History, c.event)
+	list(c, &r.Abnormal, c.event)
+	uvarint(c, &r.ClaimCount)
+	uvarint(c, &r.ValuesIndex)
+	c.extensionFields()
 }
 
-func (c *codec) info(in *Info) {
-	octet(c, &in.Space)
-	text(c, &in.Name)
-	number(c, &in.Index)
-	number(c, &in.Limit)
+func (c *codec) resourceInfo(in *ResourceInfo) {
+	u8(c, &in.Space)
+	str(c, &in.Name)
+	uvarint(c, &in.Index)
+	uvarint(c, &in.Limit)
 	c.holders(&in.Holders)
 	c.holders(&in.Queue)
-	number(c, &in.HolderCount)
-	number(c, &in.QueueLength)
+	uvarint(c, &in.HolderCount)
+	uvarint(c, &in.QueueLength)
 	optional(c, &in.Round, c.round)
-	optional(c, &in.Stored, func(v *StoredValue) {
-		text(c, &v.Data)
-		number(c, &v.Size)
-		number(c, &v.Flags)
-		number(c, &v.Version)
-		signed(c, &v.Wall)
-		number(c, &v.CreateIndex)
-		c.flag(&v.Ends)
-		c.added()
+	optional(c, &in.Value, func(v *StoredValue) {
+		str(c, &v.Data)
+		uvarint(c, &v.Size)
+		uvarint(c, &v.Flags)
+		uvarint(c, &v.Version)
+		varint(c, &v.Wall)
+		uvarint(c, &v.CreateIndex)
+		c.flag(&v.Ephemeral)
+		c.extensionFields()
 	})
-	c.added()
+	c.extensionFields()
 }
 
 func (c *codec) round(r *Round) {
 	c.roundRequest(&r.RoundRequest)
-	octet(c, &r.Outcome)
-	octet(c, &r.Exit)
-	number(c, &r.Run)
-	text(c, &r.Owner)
-	text(c, &r.Via)
-	signed(c, &r.Began)
-	signed(c, &r.Ended)
-	text(c, &r.Before)
-	c.added()
+	u8(c, &r.State)
+	u8(c, &r.ExitCode)
+	uvarint(c, &r.Run)
+	str(c, &r.Owner)
+	str(c, &r.Via)
+	varint(c, &r.StartedAt)
+	varint(c, &r.EndedAt)
+	str(c, &r.PreviousOwner)
+	c.extensionFields()
 }
 
 // DecodeEvent decodes an event that the same build has encoded. The event shares memory with encoded.
 func DecodeEvent(encoded string) (e Event) {
-	c := decoder(encoded)
+	c := newDecoder(encoded)
 	c.event(&e)
 	return e
 }
 
 func (c *codec) event(e *Event) {
-	c.pastEvent(e)
-	octet(c, &e.Space)
-	text(c, &e.Name)
-	text(c, &e.Lease)
-	text(c, &e.Value)
-	octet(c, &e.Reason)
-	signed(c, &e.Late)
+	c.historyEvent(e)
+	u8(c, &e.Space)
+	str(c, &e.Name)
+	str(c, &e.Lease)
+	str(c, &e.Value)
+	u8(c, &e.Reason)
+	varint(c, &e.ExpiryDelay)
 }
 
-// pastEvent codes the fields of an event that the history of its name keeps.
-func (c *codec) pastEvent(e *Event) {
-	octet(c, &e.Kind)
-	number(c, &e.Token)
-	text(c, &e.Owner)
-	text(c, &e.Via)
-	signed(c, &e.At)
-	signed(c, &e.Wall)
-	signed(c, &e.Waited)
-	signed(c, &e.Held)
-	signed(c, &e.Quiet)
-	text(c, &e.Why)
-	number(c, &e.Version)
-	number(c, &e.Size)
-	c.added()
+// historyEvent encodes or decodes the fields of an event that are retained in a resource's history.
+func (c *codec) historyEvent(e *Event) {
+	u8(c, &e.Kind)
+	uvarint(c, &e.Token)
+	str(c, &e.Owner)
+	str(c, &e.Via)
+	varint(c, &e.At)
+	varint(c, &e.Wall)
+	varint(c, &e.Waited)
+	varint(c, &e.Held)
+	varint(c, &e.SinceRenewal)
+	str(c, &e.Message)
+	uvarint(c, &e.Version)
+	uvarint(c, &e.Size)
+	c.extensionFields()
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// fill sets every field of a value to something that depends on its name, so that a field that the
-// codec forgets or confuses is noticed.
+// fill sets every field of a value to something derived from the field's name, so that a field that the codec omits
+// or swaps is detected.
 func fill(v reflect.Value, name string) {
 	n := crc32.ChecksumIEEE([]byte(name))
 	switch v.Kind() {
@@ -34,7 +34,7 @@ func fill(v reflect.Value, name string) {
 		v.SetInt(int64(n))
 	case reflect.Uint64, reflect.Uint32:
 		if v.SetUint(uint64(n)); v.Type() == reflect.TypeFor[Level]() {
-			v.SetUint(1) // a later one is refused
+			v.SetUint(1) // a higher level is rejected
 		}
 	case reflect.Uint8:
 		v.SetUint(uint64(n%9 + 1))
@@ -49,8 +49,8 @@ func filled[T any]() T {
 	return v
 }
 
-// TestEveryFieldSurvivesTheCodec: what is added to a message and forgotten in the codec fails here.
-func TestEveryFieldSurvivesTheCodec(t *testing.T) {
+// This test fails if a field is added to a message but not to the codec.
+func TestCodec_EveryField_RoundTrips(t *testing.T) {
 	entry := filled[Entry]()
 	if got, err := DecodeEntry(AppendEntry(nil, &entry)); err != nil || !reflect.DeepEqual(got, entry) {
 		t.Errorf("entry: %v\n%+v\n%+v", err, got, entry)
@@ -58,33 +58,32 @@ func TestEveryFieldSurvivesTheCodec(t *testing.T) {
 	checkMessage(t, filled[Command](), (*codec).command)
 	checkMessage(t, filled[Result](), (*codec).result)
 	checkMessage(t, filled[Query](), (*codec).query)
-	checkMessage(t, filled[Answer](), (*codec).answer)
+	checkMessage(t, filled[QueryResult](), (*codec).queryResult)
 	checkMessage(t, filled[Event](), (*codec).event)
 }
 
-// checkMessage checks that a message is the same after a way.
+// checkMessage checks that a message survives an encoding round trip.
 func checkMessage[T any](t *testing.T, m T, code func(*codec, *T)) {
 	t.Helper()
 	var out codec
 	code(&out, &m)
-	in, again := decoder(string(out.out)), *new(T)
+	in, again := newDecoder(string(out.out)), *new(T)
 	code(&in, &again)
-	checkSame(t, m, again, in.end("message"))
+	checkSame(t, m, again, in.finish("message"))
 }
 
-func TestZeroValuesSurviveTheCodec(t *testing.T) {
+func TestCodec_ZeroValues_RoundTrip(t *testing.T) {
 	if got, err := DecodeEntry(AppendEntry(nil, &Entry{})); err != nil || !reflect.DeepEqual(got, Entry{}) {
 		t.Error(err, got)
 	}
 	checkMessage(t, Result{}, (*codec).result)
 	checkMessage(t, Query{}, (*codec).query)
-	checkMessage(t, Answer{}, (*codec).answer)
+	checkMessage(t, QueryResult{}, (*codec).queryResult)
 	checkMessage(t, Event{}, (*codec).event)
 }
 
-// TestUnknownIsNewerAndDamageIsCorrupt: a node must stop at the first, and say so differently from
-// the second.
-func TestUnknownIsNewerAndDamageIsCorrupt(t *testing.T) {
+// A node must stop when it reads data from a newer version, and must report that differently from corruption.
+func TestCodec_DistinguishesNewerFromCorrupt(t *testing.T) {
 	e := Entry{Commands: []Command{acquire("db", "a")}}
 	whole := AppendEntry(nil, &e)
 	newer := bytes.Clone(whole)
@@ -117,10 +116,10 @@ func TestUnknownIsNewerAndDamageIsCorrupt(t *testing.T) {
 	}
 }
 
-func TestCorruptLengthAllocatesNothingMuch(t *testing.T) {
+func TestCodec_CorruptLength_AllocatesLittle(t *testing.T) {
 	b := AppendEntry(nil, &Entry{})
 	b[len(b)-1] = 0xff
-	b = append(b, 0xff, 0xff, 0xff, 0x7f) // four thousand million commands
+	b = append(b, 0xff, 0xff, 0xff, 0x7f) // a huge number of commands
 	allocated := testing.AllocsPerRun(1, func() {
 		if _, err := DecodeEntry(b); err == nil {
 			t.Error("accepted")
@@ -131,8 +130,8 @@ func TestCorruptLengthAllocatesNothingMuch(t *testing.T) {
 	}
 }
 
-func TestEveryReasonAndEventHasAName(t *testing.T) {
-	for r := Expired; r <= WaitOver; r++ {
+func TestString_EveryReasonAndEvent_HasName(t *testing.T) {
+	for r := Expired; r <= WaitTimedOut; r++ {
 		if r.String() == "" || r.String() == "unknown" {
 			t.Errorf("reason %d has no name", r)
 		}

@@ -6,117 +6,116 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// session is the state of one sidecar session.
-type session struct {
-	node    string // name of the sidecar, for display
-	low     uint64 // commands below have been answered or abandoned
-	used    Time   // time of the last command
-	open    uint64 // nonce of the command that opened it
-	results *btree.Map[uint64, string]
-	bytes   int // of results
+// dedupSession holds the deduplication state for the commands of one node.
+type dedupSession struct {
+	node          string // name of the node, for display
+	minPendingSeq uint64 // lower commands have been completed or abandoned
+	lastUsed      Time   // time of the last command
+	nonce         uint64 // nonce of the command that opened the session
+	results       *btree.Map[uint64, string]
+	bytes         int // total size of results
 }
 
 // copySessions returns copies that are not affected by later changes.
-func copySessions(sessions *btree.Map[SessionID, *session]) *btree.Map[SessionID, *session] {
-	copies := new(btree.Map[SessionID, *session])
-	for id, live := range sessions.Scan {
-		one := *live
-		one.results = live.results.Copy()
-		copies.Load(id, &one)
+func copySessions(sessions *btree.Map[SessionID, *dedupSession]) *btree.Map[SessionID, *dedupSession] {
+	copies := new(btree.Map[SessionID, *dedupSession])
+	for id, sess := range sessions.Scan {
+		clone := *sess
+		clone.results = sess.results.Copy()
+		copies.Load(id, &clone)
 	}
 	return copies
 }
 
-// dedup stores the encoded result of each command until its sidecar has received it, so that a
-// duplicate command has no effect. Sessions are those of the Raft dissertation, section 6.3.
+// dedup is the layer that caches the encoded result of each command until the proposing node has received it, so that
+// duplicate commands have no effect. It implements the sessions of the Raft dissertation, section 6.3.
 type dedup struct {
-	view
+	reader
 	scratch codec
 }
 
-// cancel prevents a command that its sidecar abandoned from running later. It stores a result for
-// the command, unless the command has already run.
-func (s *dedup) cancel(live *session, seq uint64) {
-	if _, ran := live.results.Get(seq); !ran && seq >= live.low {
-		s.keep(live, seq, &Result{Code: StaleCommand, Index: s.index})
+// cancel prevents an abandoned command from executing later by caching a StaleCommand result for it, unless it has
+// already been executed.
+func (s *dedup) cancel(sess *dedupSession, seq uint64) {
+	if _, ran := sess.results.Get(seq); !ran && seq >= sess.minPendingSeq {
+		s.cacheResult(sess, seq, &Result{Code: StaleCommand, Index: s.index})
 	}
 }
 
-func (s *dedup) keep(live *session, seq uint64, result *Result) {
+func (s *dedup) cacheResult(sess *dedupSession, seq uint64, result *Result) {
 	s.scratch.out = s.scratch.out[:0]
 	s.scratch.result(result)
-	live.results.Set(seq, string(s.scratch.out))
-	live.bytes += len(s.scratch.out)
-	for live.results.Len() > MaxSessionWindow || live.bytes > MaxSessionBytes {
-		first, encoded, _ := live.results.PopMin()
-		live.bytes -= len(encoded)
-		live.low = max(live.low, first+1) // a late command can be below low
+	sess.results.Set(seq, string(s.scratch.out))
+	sess.bytes += len(s.scratch.out)
+	for sess.results.Len() > MaxSessionWindow || sess.bytes > MaxSessionBytes {
+		first, encoded, _ := sess.results.PopMin()
+		sess.bytes -= len(encoded)
+		sess.minPendingSeq = max(sess.minPendingSeq, first+1) // first can be below the window after a late command
 	}
 }
 
-// answered deletes the results of all commands below low.
-func (live *session) answered(low uint64) {
-	if low <= live.low {
+// evictBelow deletes the cached results of all commands with a sequence number below seq.
+func (sess *dedupSession) evictBelow(seq uint64) {
+	if seq <= sess.minPendingSeq {
 		return
 	}
-	live.low = low
+	sess.minPendingSeq = seq
 	for {
-		first, encoded, ok := live.results.Min()
-		if !ok || first >= low {
+		first, encoded, ok := sess.results.Min()
+		if !ok || first >= seq {
 			return
 		}
-		live.results.Delete(first)
-		live.bytes -= len(encoded)
+		sess.results.Delete(first)
+		sess.bytes -= len(encoded)
 	}
 }
 
-// openSession opens a session. Repeated with the same nonce, it returns the existing
-// session.
+// openSession opens a session. If it is repeated with the same nonce, it returns the existing session.
 func (s *dedup) openSession(c *Command) Result {
-	if made := s.openedBy(c.Nonce); made != 0 {
-		return Result{Session: made}
+	if existing := s.findSessionByNonce(c.Nonce); existing != 0 {
+		return Result{Session: existing}
 	}
 	for s.sessions.Len() >= MaxSessions {
-		s.dropIdlest()
+		s.evictOldestSession()
 	}
-	s.session++
-	s.sessions.Set(s.session, &session{node: strings.Clone(c.Node), used: s.clock, open: c.Nonce,
+	s.lastSession++
+	s.sessions.Set(s.lastSession, &dedupSession{node: strings.Clone(c.Node), lastUsed: s.clock, nonce: c.Nonce,
 		results: new(btree.Map[uint64, string])})
-	return Result{Session: s.session}
+	return Result{Session: s.lastSession}
 }
 
-// openedBy returns the live session that a nonce opened, or 0 if there is none.
-func (s *dedup) openedBy(nonce uint64) SessionID {
-	for id, live := range s.sessions.Scan {
-		if nonce != 0 && live.open == nonce {
+// findSessionByNonce returns the live session that was opened with the given nonce, or 0 if there is none.
+func (s *dedup) findSessionByNonce(nonce uint64) SessionID {
+	for id, sess := range s.sessions.Scan {
+		if nonce != 0 && sess.nonce == nonce {
 			return id
 		}
 	}
 	return 0
 }
 
-func (s *dedup) dropIdlest() {
-	var idlest SessionID
-	var used Time
-	for id, live := range s.sessions.Scan {
-		if idlest == 0 || live.used < used {
-			idlest, used = id, live.used
+func (s *dedup) evictOldestSession() {
+	var oldest SessionID
+	var lastUsed Time
+	for id, sess := range s.sessions.Scan {
+		if oldest == 0 || sess.lastUsed < lastUsed {
+			oldest, lastUsed = id, sess.lastUsed
 		}
 	}
-	s.sessions.Delete(idlest)
+	s.sessions.Delete(oldest)
 }
 
-// sweepSessions ends the sessions that have been idle for longer than SessionTimeout. It checks
-// once per second of cluster time. Idle sessions have no deadline, so they cause no ticks.
+// sweepSessions expires the sessions that have been idle for longer than SessionTimeout. It checks at most once per
+// second of cluster time. Sessions have no deadlines, so idle ones do not cause tick entries.
 func (s *dedup) sweepSessions() {
 	second := int64(s.clock) / 1e9
-	if second == s.swept {
+	if second == s.lastSweep {
 		return
 	}
-	s.swept = second
+	s.lastSweep = second
 	var idle []SessionID
-	for id, live := range s.sessions.Scan {
-		if s.elapsed(live.used) > SessionTimeout {
+	for id, sess := range s.sessions.Scan {
+		if s.elapsed(sess.lastUsed) > SessionTimeout {
 			idle = append(idle, id)
 		}
 	}

@@ -13,12 +13,12 @@ import (
 	"testing"
 )
 
-// format is a type that sidecars send to each other, or store.
+// format is a type that nodes store or send to each other.
 type format struct {
-	name  string
-	value []byte
-	again func([]byte) ([]byte, error) // decodes and encodes a value
-	rooms int                          // values in it that a later release can give new fields
+	name            string
+	value           []byte
+	roundTrip       func([]byte) ([]byte, error) // decodes and re-encodes a value
+	extensionPoints int                          // nested values that a later release can add fields to
 }
 
 func formatOf[T any](name string, value T, code func(*codec, *T)) format {
@@ -26,82 +26,82 @@ func formatOf[T any](name string, value T, code func(*codec, *T)) format {
 	code(&c, &value)
 	return format{name, c.out, func(b []byte) ([]byte, error) {
 		var v T
-		d, c := decoder(string(b)), codec{}
+		d, c := newDecoder(string(b)), codec{}
 		code(&d, &v)
 		code(&c, &v)
-		return c.out, d.end(name)
-	}, rooms(reflect.ValueOf(value))}
+		return c.out, d.finish(name)
+	}, countExtensionPoints(reflect.ValueOf(value))}
 }
 
-// rooms counts the structs in a value that end with [codec.added]. The exceptions have their own set of
-// fields, or are a part of another struct.
-func rooms(v reflect.Value) (n int) {
+// countExtensionPoints counts the structs in a value whose encoding ends with [codec.extensionFields]. The exceptions
+// either have their own field bitmap or are part of another struct.
+func countExtensionPoints(v reflect.Value) (n int) {
 	switch v.Kind() {
 	case reflect.Pointer:
-		return rooms(v.Elem())
+		return countExtensionPoints(v.Elem())
 	case reflect.Slice:
 		for i := range v.Len() {
-			n += rooms(v.Index(i))
+			n += countExtensionPoints(v.Index(i))
 		}
 	case reflect.Struct:
 		switch v.Type() {
-		case reflect.TypeFor[Command](), reflect.TypeFor[Identity](), reflect.TypeFor[Pair](), reflect.TypeFor[end]():
+		case reflect.TypeFor[Command](), reflect.TypeFor[CommandID](), reflect.TypeFor[Pair](), reflect.TypeFor[leaseEnd]():
 		default:
 			n++
 		}
 		for i := range v.NumField() {
-			n += rooms(v.Field(i))
+			n += countExtensionPoints(v.Field(i))
 		}
 	}
 	return n
 }
 
-// messages have a value for each field.
+// messages returns one message of each type with every field set.
 func messages() []format {
 	return []format{
 		formatOf("command", filled[Command](), (*codec).command),
 		formatOf("result", filled[Result](), (*codec).result),
 		formatOf("query", filled[Query](), (*codec).query),
-		formatOf("answer", filled[Answer](), (*codec).answer),
+		formatOf("answer", filled[QueryResult](), (*codec).queryResult),
 	}
 }
 
 func rows() []format {
 	return []format{
-		formatOf("head", head{level: 1}, (*codec).head),
-		formatOf("lease", record{id: "x"}, (*codec).record),
-		formatOf("ended lease", record{id: "x", end: end{reason: Expired}}, (*codec).record),
-		formatOf("recent end", recentEnd{}, (*codec).recentEnd),
-		formatOf("place", place{attempts: make([]callerAttempt, 1)}, (*codec).place),
-		formatOf("name", name{}, (*codec).name),
-		formatOf("value", stored{}, (*codec).stored),
-		formatOf("session", session{}, (*codec).session),
+		formatOf("head", header{level: 1}, (*codec).header),
+		formatOf("lease", leaseRecord{id: "x"}, (*codec).leaseRecord),
+		formatOf("ended lease", leaseRecord{id: "x", end: leaseEnd{reason: Expired}}, (*codec).leaseRecord),
+		formatOf("recent end", tombstone{}, (*codec).tombstone),
+		formatOf("place", claim{attempts: make([]acquireAttempt, 1)}, (*codec).claim),
+		formatOf("name", resource{}, (*codec).resource),
+		formatOf("value", lockValue{}, (*codec).lockValue),
+		formatOf("session", dedupSession{}, (*codec).session),
 	}
 }
 
-// TestFormats_EveryType_HasRoomForFields: a field of a later release is noticed, whatever has it.
-func TestFormats_EveryType_HasRoomForFields(t *testing.T) {
+// A field added by a later release must be detected in every type.
+func TestFormats_EveryType_IsExtensible(t *testing.T) {
 	for _, f := range append(messages(), rows()...) {
 		found := 0
-		set := binary.AppendUvarint(nil, 1<<63) // has only a field that no build knows
+		set := binary.AppendUvarint(nil, 1<<63) // a bitmap with only a field that no build knows
 		for i := range f.value {
 			unknown := func(set []byte) bool {
-				_, err := f.again(slices.Concat(f.value[:i], set))
+				_, err := f.roundTrip(slices.Concat(f.value[:i], set))
 				return errors.Unwrap(err) == ErrNewer
 			}
-			if unknown(set) && !unknown(append([]byte{0x80}, set...)) { // too long for a set at i, but not behind i
+			if unknown(set) && !unknown(append([]byte{0x80}, set...)) { // too long for a bitmap at i, but not for one after i
 				found++
 			}
 		}
-		if found != f.rooms {
-			t.Errorf("%s: %d of %d values can get new fields", f.name, found, f.rooms)
+		if found != f.extensionPoints {
+			t.Errorf("%s: %d of %d values can get new fields", f.name, found, f.extensionPoints)
 		}
 	}
 }
 
-// TestFormats_EveryBuild_AreTheSame compares formats and numbers with those of the releases. Until the
-// first release, -update may change the file. Then the lines of each release stay, beside new ones.
-func TestFormats_EveryBuild_AreTheSame(t *testing.T) {
+// This test compares encodings and numeric values with those of the releases. Until the first release, -update may
+// rewrite the golden file. After that, the lines of each release must be kept and new ones added.
+func TestFormats_MatchGoldenFile(t *testing.T) {
 	const file = "testdata/formats.golden"
 	now := ""
 	for _, f := range messages() {
@@ -128,7 +128,7 @@ func TestFormats_EveryBuild_AreTheSame(t *testing.T) {
 		for line := range strings.Lines(string(golden)) {
 			quoted, is := strings.CutPrefix(strings.TrimSpace(line), f.name+" ")
 			if old, err := strconv.Unquote(quoted); is {
-				if got, err2 := f.again([]byte(old)); err != nil || err2 != nil || string(got) != old {
+				if got, err2 := f.roundTrip([]byte(old)); err != nil || err2 != nil || string(got) != old {
 					t.Errorf("%s of a release: %v %v\n got %q\nwant %q", f.name, err, err2, got, old)
 				}
 			}

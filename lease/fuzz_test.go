@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// checkDecoded fails unless an error is one of the two that a reader can act on.
+// checkDecoded fails the test if err is anything other than nil, ErrCorrupt or ErrNewer.
 func checkDecoded(t *testing.T, err error) bool {
 	if err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewer) {
 		t.Fatalf("neither corrupt nor newer: %v", err)
@@ -18,10 +18,10 @@ func checkDecoded(t *testing.T, err error) bool {
 	return err == nil
 }
 
-// FuzzDecode: no bytes make a decoder panic, and what it accepts has one meaning, however it was
-// spelled.
+// FuzzDecode checks that no input makes a decoder panic, and that any accepted input decodes to the same value after
+// re-encoding.
 func FuzzDecode(f *testing.F) {
-	entry, result, answer, query := filled[Entry](), filled[Result](), filled[Answer](), filled[Query]()
+	entry, result, answer, query := filled[Entry](), filled[Result](), filled[QueryResult](), filled[Query]()
 	for _, seed := range [][]byte{AppendEntry(nil, &entry), Append(nil, &entry.Commands[0]),
 		Append(nil, &result),
 		Append(nil, &answer), Append(nil, &query), AppendEntry(nil, &Entry{}), {entryVersion + 1}, {}} {
@@ -35,13 +35,13 @@ func FuzzDecode(f *testing.F) {
 		fuzzMessage(t, b, (*codec).command)
 		fuzzMessage(t, b, (*codec).result)
 		fuzzMessage(t, b, (*codec).query)
-		fuzzMessage(t, b, (*codec).answer)
+		fuzzMessage(t, b, (*codec).queryResult)
 	})
 }
 
 func fuzzMessage[T any](t *testing.T, b []byte, code func(*codec, *T)) {
-	in, m := decoder(string(b)), *new(T)
-	if code(&in, &m); checkDecoded(t, in.end("message")) {
+	in, m := newDecoder(string(b)), *new(T)
+	if code(&in, &m); checkDecoded(t, in.finish("message")) {
 		checkMessage(t, m, code)
 	}
 }
@@ -53,10 +53,10 @@ func checkSame(t *testing.T, got, again any, err error) {
 	}
 }
 
-// FuzzRestore: a snapshot of any content, even one whose checksum is right, is refused or makes a
-// possible state, which then works.
+// FuzzRestore checks that any snapshot, even one with a correct checksum, is either rejected or yields a valid,
+// working state.
 func FuzzRestore(f *testing.F) {
-	r := newRig(f)
+	r := newFixture(f)
 	f.Add(snapshotBytes(f, New().Snapshot()))
 	f.Add(snapshotBytes(f, r.s.Snapshot()))
 	populate(r)
@@ -67,7 +67,7 @@ func FuzzRestore(f *testing.F) {
 			if !checkDecoded(t, err) {
 				continue
 			}
-			if err := s.Check(); err != nil {
+			if err := s.CheckInvariants(); err != nil {
 				t.Fatalf("restored into an impossible state: %v", err)
 			}
 			exercise(t, s)
@@ -75,8 +75,7 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// withChecksum corrects the checksum of a snapshot that was tampered with, as far as it can be
-// read.
+// withChecksum corrects the checksum of a modified snapshot, as far as the snapshot can be parsed.
 func withChecksum(b []byte) []byte {
 	b = bytes.Clone(b)
 	for at := len(snapshotMagic); at < len(b); {
@@ -84,7 +83,7 @@ func withChecksum(b []byte) []byte {
 		if n <= 0 || size > uint64(len(b)) {
 			return b
 		}
-		if body := at + 1 + n; b[at] == recLast && size == 4 && body+4 <= len(b) {
+		if body := at + 1 + n; b[at] == recChecksum && size == 4 && body+4 <= len(b) {
 			binary.BigEndian.PutUint32(b[body:], crc32.Checksum(b[:at], castagnoli))
 			return b
 		}
@@ -93,7 +92,7 @@ func withChecksum(b []byte) []byte {
 	return b
 }
 
-// exercise lets a state live for a while: nothing may panic, and it stays a possible one.
+// exercise runs a state for a while and checks that it neither panics nor violates an invariant.
 func exercise(t *testing.T, s *State) {
 	settings := DefaultSettings()
 	term, index, now := uint64(1), s.Index(), s.Now()
@@ -101,7 +100,7 @@ func exercise(t *testing.T, s *State) {
 		now = now.Add(d)
 		index++
 		results, _ := s.Apply(index, term, Entry{Term: term, Now: now, Commands: commands})
-		if err := s.Check(); err != nil {
+		if err := s.CheckInvariants(); err != nil {
 			t.Fatalf("broken after %v: %v", commands, err)
 		}
 		return results
@@ -109,16 +108,16 @@ func exercise(t *testing.T, s *State) {
 	session := step(0, Command{Op: OpConfigure, Settings: &settings}, Command{Op: OpOpenSession})[1].Session
 	seq := uint64(0)
 	for _, c := range []Command{acquire("db", "x", wait), acquire("db", "b", wait), release("db", "s", token(1001)),
-		release("db", "s"), force("db", 1001),
-		force("doc", 1003), renew("sched", "a", election), onLease(OpRevokeLease, "w"), onLease(OpRevokeLease, "s")} {
+		release("db", "s"), forceRelease("db", 1001),
+		forceRelease("doc", 1003), renew("sched", "a", election), onLease(OpRevokeLease, "w"), onLease(OpRevokeLease, "s")} {
 		seq++
 		c.Session, c.Seq = session, seq
 		step(time.Second, c)
 	}
 	for _, k := range allNames {
-		s.Answer(Query{Kind: QueryName, Space: k.space, Name: k.name})
+		s.Query(Query{Kind: QueryResource, Space: k.space, Name: k.name})
 	}
-	s.Answer(Query{Kind: QueryNames, Space: Locks, Limit: MaxListLimit})
+	s.Query(Query{Kind: QueryList, Space: Locks, Limit: MaxListLimit})
 	step(20 * time.Second)
 	step(25 * time.Hour)
 	if s.deadlines.Len() != 0 {
@@ -126,19 +125,19 @@ func exercise(t *testing.T, s *State) {
 	}
 }
 
-// FuzzApply: no entry that decodes can make the state panic or break an invariant.
+// FuzzApply checks that no decodable entry can make the state panic or violate an invariant.
 func FuzzApply(f *testing.F) {
-	r := newRig(f)
+	r := newFixture(f)
 	populate(r)
 	next := r.s.LastToken() + 1
 	for _, commands := range [][]Command{
 		{acquire("db", "a"), acquire("db", "b", wait, attempt(1)), release("db", "a"), endWait("db", "b", 1)},
-		{acquire("a", "x", more("b")), acquire("b", "y", more("c"), wait), acquire("c", "z", wait), release("b", "x"), force("a", firstToken+1)},
-		{acquire("a", "x", more("b"), ttl(MaxTTL), wait), force("a", next, because("why"))},
+		{acquire("a", "x", extraNames("b")), acquire("b", "y", extraNames("c"), wait), acquire("c", "z", wait), release("b", "x"), forceRelease("a", firstToken+1)},
+		{acquire("a", "x", extraNames("b"), ttl(MaxTTL), wait), forceRelease("a", next, withMessage("why"))},
 		{create("s"), acquire("db", "s"), release("db", "s", token(firstToken+1)), onLease(OpRenewLease, "s"), onLease(OpRevokeLease, "s")},
-		{campaign("e", "a", value("v")), campaign("e", "b"), renew("e", "a", election, value("w")), force("e", firstToken+1, immediate)},
-		{acquire("db", "a", writes("1", true)), store("db", "2", token(firstToken+1)), erase("db", version(Version(next))), release("db", "a")},
-		{acquire("db", "a", round("mon")), force("db", firstToken+1), acquire("db", "b", wait, round("mon"), runs(2)), waits("db", "b")},
+		{campaign("e", "a", value("v")), campaign("e", "b"), renew("e", "a", election, value("w")), forceRelease("e", firstToken+1, immediate)},
+		{acquire("db", "a", withWrite("1", true)), store("db", "2", token(firstToken+1)), deleteValue("db", version(Version(next))), release("db", "a")},
+		{acquire("db", "a", round("mon")), forceRelease("db", firstToken+1), acquire("db", "b", wait, round("mon"), runs(2)), keepAliveWaiter("db", "b")},
 	} {
 		e := Entry{Term: 1, Now: Time(time.Second), Wall: 5}
 		for i, c := range commands {
@@ -153,26 +152,26 @@ func FuzzApply(f *testing.F) {
 		e.Commands[0].Op, e.Commands[0].Session = op, 1
 		f.Add(AppendEntry(nil, &e), uint8(op))
 	}
-	f.Fuzz(func(t *testing.T, b []byte, root uint8) { // of a pause in seconds: up to 18 hours
+	f.Fuzz(func(t *testing.T, b []byte, root uint8) { // square root of a pause in seconds: up to 18 hours
 		e, err := DecodeEntry(b)
 		if err != nil {
 			return
 		}
 		e.Term = 1
-		r := newRig(t)
+		r := newFixture(t)
 		populate(r)
 		for range 2 {
 			r.s.Apply(r.s.Index()+1, 1, e)
 			r.check()
-			r.pass(time.Duration(root) * time.Duration(root) * time.Second)
+			r.tick(time.Duration(root) * time.Duration(root) * time.Second)
 			e.Now = r.s.Now()
 			session := r.openSession("n1")
-			for i := range e.Commands { // their callers ask again
+			for i := range e.Commands { // the callers retry
 				e.Commands[i].Session, e.Commands[i].Seq = session, e.Commands[i].Seq+100
 			}
 		}
 		r.index = r.s.Index()
 		r.restore()
-		r.pass(25 * time.Hour)
+		r.tick(25 * time.Hour)
 	})
 }

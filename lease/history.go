@@ -5,27 +5,27 @@ import (
 	"iter"
 )
 
-// history is a list of encoded events of one name, oldest first. The size of each event precedes
-// it, in two bytes.
+// history is a list of encoded events of one resource, oldest first. Each event is prefixed with its size in two
+// bytes.
 //
-// A notable event stays longer than others, so events after it can be missing. Then it has the bit
-// olderEvent in its first byte.
+// Abnormal events are retained longer than others, so the events that followed one may be missing. Such an event has
+// pinnedFlag set in its first byte.
 //
-// The row of a name has only the latest events, because each change writes the whole row. When there
-// are recentEvents of them, they move to the archive of the name.
+// Because every change rewrites a resource's whole row, the row holds only the most recent events. Once there are
+// maxInlineEvents of them, they move to the resource's archive.
 type history string
 
 const (
-	recentEvents   = 8
-	eventSizeBytes = 2
-	olderEvent     = 0x80
+	maxInlineEvents = 8
+	eventSizeBytes  = 2
+	pinnedFlag      = 0x80
 )
 
-// all returns the events, still encoded and with their sizes.
+// all iterates over the events, each still encoded and with its size prefix.
 func (h history) all() iter.Seq[history] {
 	return func(yield func(history) bool) {
 		for len(h) > eventSizeBytes {
-			size := eventSizeBytes + int(h[0]&^olderEvent)<<8 + int(h[1])
+			size := eventSizeBytes + int(h[0]&^pinnedFlag)<<8 + int(h[1])
 			if size > len(h) || !yield(h[:size]) {
 				return
 			}
@@ -41,17 +41,18 @@ func (h history) len() (n int) {
 	return n
 }
 
-// event decodes one event.
-func (h history) event() (e Event, err error) {
-	c := decoder(string(h[eventSizeBytes:]))
-	c.pastEvent(&e)
-	return e, c.end("event")
+// decodeEvent decodes the single event in h.
+func (h history) decodeEvent() (e Event, err error) {
+	c := newDecoder(string(h[eventSizeBytes:]))
+	c.historyEvent(&e)
+	return e, c.finish("event")
 }
 
 func (h history) kind() EventKind { return EventKind(h[eventSizeBytes]) }
 
-// notable reports whether one event is something else than a plain grant, release or write.
-func (h history) notable() bool {
+// isAbnormal reports whether the single event in h is anything other than an ordinary grant, release, write or
+// deletion.
+func (h history) isAbnormal() bool {
 	switch h.kind() {
 	case EventGranted, EventReleased, EventValueStored, EventValueDeleted:
 		return false
@@ -59,8 +60,8 @@ func (h history) notable() bool {
 	return true
 }
 
-// withoutLastWrite removes the last event if that is a write. So of many writes in a row, the history has
-// only the last one.
+// withoutLastWrite returns h without its last event if that event is a write. It is used to collapse consecutive
+// writes into the latest one.
 func (h history) withoutLastWrite() history {
 	var last history
 	for last = range h.all() {
@@ -71,39 +72,39 @@ func (h history) withoutLastWrite() history {
 	return h
 }
 
-// older reports whether one event is remembered only because it is notable.
-func (h history) older() bool { return h[0]&olderEvent != 0 }
+// isPinned reports whether the single event in h is retained only because it is abnormal.
+func (h history) isPinned() bool { return h[0]&pinnedFlag != 0 }
 
-// trim appends to b the last events, and the last notable events, up to keep of each.
+// trim appends the last keep events and the last keep abnormal events to b.
 func (h history) trim(b []byte, keep int) []byte {
-	events, notable := 0, 0
+	events, abnormal := 0, 0
 	for e := range h.all() {
 		events++
-		if e.notable() {
-			notable++
+		if e.isAbnormal() {
+			abnormal++
 		}
 	}
 	for e := range h.all() {
 		switch {
 		case events <= keep:
 			b = append(b, e...)
-		case e.notable() && notable <= keep:
+		case e.isAbnormal() && abnormal <= keep:
 			b = append(b, e...)
-			b[len(b)-len(e)] |= olderEvent
+			b[len(b)-len(e)] |= pinnedFlag
 		}
 		events--
-		if e.notable() {
-			notable--
+		if e.isAbnormal() {
+			abnormal--
 		}
 	}
 	return b
 }
 
-// check reports whether the list is in the format that this package writes.
-func (h history) check() bool {
+// isValid reports whether h is in the format that this package writes.
+func (h history) isValid() bool {
 	size := 0
 	for e := range h.all() {
-		if _, err := e.event(); err != nil {
+		if _, err := e.decodeEvent(); err != nil {
 			return false
 		}
 		size += len(e)
@@ -111,55 +112,55 @@ func (h history) check() bool {
 	return size == len(h)
 }
 
-// past returns the whole history of a name.
-func (t *tables) past(n *name) history {
-	archive, _ := t.archives.Get(n.archive)
-	return archive + n.recent
+// fullHistory returns a resource's archived events followed by its recent ones.
+func (t *tables) fullHistory(res *resource) history {
+	archive, _ := t.archives.Get(res.archive)
+	return archive + res.recent
 }
 
-// appendHistory adds an event to the history of a name. The caller must store the name.
-func (s *records) appendHistory(n *name, e *Event) {
+// appendHistory adds an event to a resource's history. The caller must store the resource.
+func (s *writer) appendHistory(res *resource, e *Event) {
 	if e.Kind == EventValueStored {
-		n.recent = n.recent.withoutLastWrite()
+		res.recent = res.recent.withoutLastWrite()
 	}
 	c := &s.scratch
-	c.out = append(c.out[:0], n.recent...)
+	c.out = append(c.out[:0], res.recent...)
 	at := len(c.out)
 	c.out = append(c.out, make([]byte, eventSizeBytes)...)
-	c.pastEvent(e)
+	c.historyEvent(e)
 	binary.BigEndian.PutUint16(c.out[at:], uint16(len(c.out)-at-eventSizeBytes))
-	n.recent = history(c.out)
+	res.recent = history(c.out)
 
-	crowded := s.used.past > s.settings.maxPast() // forget has found no free name to delete
-	if n.recent.len() < recentEvents && !crowded {
+	overBudget := s.used.historyBytes > s.settings.maxHistoryBytes() // evict found no idle resource to delete
+	if res.recent.len() < maxInlineEvents && !overBudget {
 		return
 	}
 	keep := HistoryLength
-	if crowded {
-		keep = CrowdedHistory
+	if overBudget {
+		keep = ReducedHistoryLength
 	}
-	if n.archive == 0 {
-		n.archive = s.next()
+	if res.archive == 0 {
+		res.archive = s.nextSerial()
 	}
-	c.out = s.past(n).trim(c.out[:0], keep)
-	before, _ := s.archives.Set(n.archive, history(c.out))
-	s.used.past += uint64(len(c.out)) - uint64(len(before))
-	n.recent = ""
+	c.out = s.fullHistory(res).trim(c.out[:0], keep)
+	before, _ := s.archives.Set(res.archive, history(c.out))
+	s.used.historyBytes += uint64(len(c.out)) - uint64(len(before))
+	res.recent = ""
 }
 
-// dropName forgets a name that is not in use, with its history. A lock's value outlives the name, so it
-// inherits the name's index. Otherwise the index would go back, and a blocking query would miss a release.
-func (s *records) dropName(k nameKey) {
-	names := s.space(k.space)
-	n := names.value(k.name, names.Delete(k.name))
-	s.used.count(k.space, &n, -1)
-	archive, _ := s.archives.Delete(n.archive)
-	s.used.past -= uint64(len(archive))
+// evictResource deletes an idle resource and its history. A lock's value outlives the resource, so it inherits the
+// resource's index. Otherwise the index would decrease and a blocking query could miss a release.
+func (s *writer) evictResource(k resourceKey) {
+	resources := s.resourcesIn(k.space)
+	res := resources.decodeRow(k.name, resources.Delete(k.name))
+	s.used.count(k.space, &res, -1)
+	archive, _ := s.archives.Delete(res.archive)
+	s.used.historyBytes -= uint64(len(archive))
 	if k.space != Locks {
 		return
 	}
-	if v, found := s.stored.Get(k.name); found && v.index < n.index {
-		v.index = n.index
-		s.stored.Set(k.name, v)
+	if v, found := s.values.Get(k.name); found && v.index < res.index {
+		v.index = res.index
+		s.values.Set(k.name, v)
 	}
 }

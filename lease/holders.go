@@ -8,115 +8,113 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// Most names have one holder at most. It is in the row of the name. Further holders are in ordered
-// sets, which are derived from the places. So the cost of a change does not depend on the number of
-// holders.
+// Most resources have at most one holder, which is stored in the resource's row. Further holders are kept in ordered
+// sets derived from the claims, so that a change does not have to rewrite a list of all holders.
 
-// holdersOf returns the places that hold the name n, in the order of their grants. This is the order of
-// arrival too.
-func (t *tables) holdersOf(k nameKey, n *name) iter.Seq[uint64] {
+// holdersOf iterates over the claims that hold a resource in grant order, which is also their order of arrival.
+func (t *tables) holdersOf(k resourceKey, res *resource) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		if n.holders == 0 || !yield(n.holder) || n.holders == 1 {
+		if res.holders == 0 || !yield(res.firstHolder) || res.holders == 1 {
 			return
 		}
-		t.holders.of(k)(yield)
+		t.holders.forResource(k)(yield)
 	}
 }
 
-// hasCurrentGrant reports whether the name n has a holder whose grant has not ended.
-func (t *tables) hasCurrentGrant(k nameKey, n *name) bool {
-	for id := range t.holdersOf(k, n) {
-		if p, _ := t.places.Get(id); p.ended == NotEnded {
+// hasCurrentGrant reports whether a resource has a holder whose grant has not ended.
+func (t *tables) hasCurrentGrant(k resourceKey, res *resource) bool {
+	for id := range t.holdersOf(k, res) {
+		if cl, _ := t.claims.Get(id); cl.endReason == NotEnded {
 			return true
 		}
 	}
 	return false
 }
 
-// holderWith returns the holder's place whose grant has a token, or the zero value. Later places have
-// greater tokens.
-func (t *tables) holderWith(k nameKey, token Token) place {
-	n := t.name(k)
-	p, _ := t.places.Get(n.holder)
-	if n.holders > 1 && p.token < token {
-		first := t.holders.rank(namedPlace{k, 0})
-		at := func(i int) place {
+// holderByToken returns the holding claim with the given token, or the zero value. It uses binary search, because
+// later claims have greater tokens.
+func (t *tables) holderByToken(k resourceKey, token Token) claim {
+	res := t.resource(k)
+	cl, _ := t.claims.Get(res.firstHolder)
+	if res.holders > 1 && cl.token < token {
+		first := t.holders.rank(claimRef{k, 0})
+		at := func(i int) claim {
 			found, _ := t.holders.GetAt(first + i)
-			p, _ := t.places.Get(found.place)
-			return p
+			cl, _ := t.claims.Get(found.claim)
+			return cl
 		}
-		last := n.holders - 2
-		p = at(sort.Search(last, func(i int) bool { return at(i).token >= token }))
+		last := res.holders - 2
+		cl = at(sort.Search(last, func(i int) bool { return at(i).token >= token }))
 	}
-	if p.token != token {
-		return place{}
+	if cl.token != token {
+		return claim{}
 	}
-	return p
+	return cl
 }
 
-// addHolder adds a place to the holders of the name n. The caller stores both.
-func (s *records) addHolder(k nameKey, n *name, p *place) {
-	if n.holders++; n.holders == 1 {
-		n.holder = p.id
+// addHolder adds a claim to the holders of a resource. The caller must store both.
+func (s *writer) addHolder(k resourceKey, res *resource, cl *claim) {
+	if res.holders++; res.holders == 1 {
+		res.firstHolder = cl.id
 	} else {
-		s.holders.Set(namedPlace{k, p.id})
+		s.holders.Set(claimRef{k, cl.id})
 	}
-	s.limits.add(k, n, p)
+	s.limits.add(k, res, cl)
 }
 
-// removeHolder deletes the place of a holder of the name n. The caller stores the name.
-func (s *records) removeHolder(k nameKey, n *name, p place) {
-	n.holders--
+// removeHolder deletes a holding claim. The caller must store the resource.
+func (s *writer) removeHolder(k resourceKey, res *resource, cl claim) {
+	res.holders--
 	switch {
-	case n.holders == 0:
-		n.holder = 0
-	case p.id == n.holder: // the next one moves to the row
-		n.holder = s.holders.first(k)
-		s.holders.Delete(namedPlace{k, n.holder})
+	case res.holders == 0:
+		res.firstHolder = 0
+	case cl.id == res.firstHolder: // move the next holder into the row
+		res.firstHolder = s.holders.first(k)
+		s.holders.Delete(claimRef{k, res.firstHolder})
 	default:
-		s.holders.Delete(namedPlace{k, p.id})
+		s.holders.Delete(claimRef{k, cl.id})
 	}
-	s.limits.remove(k, n, &p)
-	s.dropPlace(p)
+	s.limits.remove(k, res, &cl)
+	s.deleteClaim(cl)
 }
 
-// limits has the limit of each holder of a shared name.
-type limits struct{ *btree.BTreeG[holderLimit] }
+// limitIndex orders the holders of each shared resource by their limit.
+type limitIndex struct{ *btree.BTreeG[holderLimit] }
 
 type holderLimit struct {
-	nameKey
+	resourceKey
 	limit uint32
-	place uint64
+	claim uint64
 }
 
-func newLimits() limits {
+func newLimitIndex() limitIndex {
 	less := func(a, b holderLimit) bool {
-		if a.nameKey != b.nameKey {
-			return a.nameKey.less(b.nameKey)
+		if a.resourceKey != b.resourceKey {
+			return a.resourceKey.less(b.resourceKey)
 		}
-		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.place, b.place)) < 0
+		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.claim, b.claim)) < 0
 	}
-	return limits{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	return limitIndex{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-// add adds the limit of a new holder of the name n. The limit 0 allows any number of holders, and an
-// exclusive holder is the only one.
-func (l limits) add(k nameKey, n *name, p *place) {
-	if p.limit > 1 {
-		l.Set(holderLimit{k, p.limit, p.id})
+// add records the limit of a new holder and updates the resource's minLimit. Limits 0 and 1 need no entry: 0 allows
+// any number of holders, and an exclusive holder is the only one.
+func (l limitIndex) add(k resourceKey, res *resource, cl *claim) {
+	if cl.limit > 1 {
+		l.Set(holderLimit{k, cl.limit, cl.id})
 	}
-	if p.limit > 0 && (n.strictest == 0 || p.limit < n.strictest) {
-		n.strictest = p.limit
+	if cl.limit > 0 && (res.minLimit == 0 || cl.limit < res.minLimit) {
+		res.minLimit = cl.limit
 	}
 }
 
 // remove undoes add.
-func (l limits) remove(k nameKey, n *name, p *place) {
-	l.Delete(holderLimit{k, p.limit, p.id})
-	n.strictest = 0
-	l.Ascend(holderLimit{nameKey: k}, func(first holderLimit) bool {
-		if first.nameKey == k {
-			n.strictest = first.limit
+func (l limitIndex) remove(k resourceKey, res *resource, cl *claim) {
+	l.Delete(holderLimit{k, cl.limit, cl.id})
+	res.minLimit = 0
+	l.Ascend(holderLimit{resourceKey: k}, func(first holderLimit) bool {
+		if first.resourceKey == k {
+			res.minLimit = first.limit
 		}
 		return false
 	})

@@ -9,22 +9,21 @@ import (
 	"time"
 )
 
-// TestCheckFindsWhatIsBroken: an invariant that Check does not see is no invariant. Each case
-// breaks one thing in a state that has something of every kind.
-func TestCheckFindsWhatIsBroken(t *testing.T) {
-	firstLease := func(s *State) record {
+// Each case violates one invariant in a state that contains every kind of data, and CheckInvariants must detect it.
+func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
+	firstLease := func(s *State) leaseRecord {
 		for r := range s.leases.Scan {
 			return r
 		}
-		return record{}
+		return leaseRecord{}
 	}
-	firstPlace := func(s *State) place {
-		for _, p := range s.places.Scan {
+	firstPlace := func(s *State) claim {
+		for _, p := range s.claims.Scan {
 			return p
 		}
-		return place{}
+		return claim{}
 	}
-	doc := nameKey{Locks, "doc"}
+	doc := resourceKey{Locks, "doc"}
 	for _, c := range []struct {
 		name string
 		harm func(*State)
@@ -34,80 +33,80 @@ func TestCheckFindsWhatIsBroken(t *testing.T) {
 		{"lease past its deadline", func(s *State) { s.clock += Time(20 * time.Second) }},
 		{"lease under another ID", func(s *State) { r := firstLease(s); r.id = id("stranger"); s.leases.Set(r) }},
 		{"lease without a deadline in the order", func(s *State) { r := firstLease(s); s.deadlines.Delete(deadline{at: r.deadline, lease: r.id}) }},
-		{"lease that outlives its ttl", func(s *State) { r := firstLease(s); s.prolong(&r, r.ttl+1) }},
+		{"lease that outlives its ttl", func(s *State) { r := firstLease(s); s.extend(&r, r.ttl+1) }},
 		{"lease without a ttl", func(s *State) { r := firstLease(s); r.ttl = 0; s.leases.Set(r) }},
 		{"lease ended with its deadline", func(s *State) { s.leases.Delete(firstLease(s).id) }},
 		{"lease with a place of nobody", func(s *State) {
 			r := firstLease(s)
-			r.explicit, r.places = true, r.places.with(1<<40)
+			r.explicit, r.claims = true, r.claims.with(1<<40)
 			s.leases.Set(r)
 		}},
 		{"lease with one place twice", func(s *State) {
 			r := firstLease(s)
-			r.explicit, r.places = true, r.places+r.places
+			r.explicit, r.claims = true, r.claims+r.claims
 			s.leases.Set(r)
 		}},
-		{"implicit lease without a place", func(s *State) { r := firstLease(s); r.places = ""; s.leases.Set(r) }},
-		{"place kept under another number", func(s *State) { s.places.Set(1<<40, firstPlace(s)) }},
+		{"implicit lease without a place", func(s *State) { r := firstLease(s); r.claims = ""; s.leases.Set(r) }},
+		{"place kept under another number", func(s *State) { s.claims.Set(1<<40, firstPlace(s)) }},
 		{"place from the future", func(s *State) { s.serial = 0 }},
 		{"token from the future", func(s *State) { s.token = firstToken }},
-		{"place at another name", func(s *State) { p := firstPlace(s); p.name = "elsewhere"; s.places.Set(p.id, p) }},
-		{"place in no space", func(s *State) { p := firstPlace(s); p.space = 9; s.places.Set(p.id, p) }},
-		{"place taken for ever", func(s *State) { p := firstPlace(s); p.until = maxClock; s.places.Set(p.id, p) }},
+		{"place at another name", func(s *State) { p := firstPlace(s); p.name = "elsewhere"; s.claims.Set(p.id, p) }},
+		{"place in no space", func(s *State) { p := firstPlace(s); p.space = 9; s.claims.Set(p.id, p) }},
+		{"place taken for ever", func(s *State) { p := firstPlace(s); p.expiresAt = maxClock; s.claims.Set(p.id, p) }},
 		{"place of another lease", func(s *State) {
 			p := s.nextWaiter(doc)
 			p.lease = id("a")
-			s.places.Set(p.id, p)
+			s.claims.Set(p.id, p)
 		}},
-		{"deadline of nothing", func(s *State) { s.deadlines.Set(deadline{at: maxClock, place: 77}) }},
-		{"holder lost", func(s *State) { n := s.name(doc); n.holders--; s.setName(doc, n) }},
+		{"deadline of nothing", func(s *State) { s.deadlines.Set(deadline{at: maxClock, claim: 77}) }},
+		{"holder lost", func(s *State) { n := s.resource(doc); n.holders--; s.storeResource(doc, n) }},
 		{"free name with the holder of another", func(s *State) {
-			s.setName(nameKey{Locks, "nowhere"}, name{holder: s.name(doc).holder})
+			s.storeResource(resourceKey{Locks, "nowhere"}, resource{firstHolder: s.resource(doc).firstHolder})
 		}},
 		{"holder twice", func(s *State) {
-			s.holders.Set(namedPlace{doc, s.name(doc).holder})
+			s.holders.Set(claimRef{doc, s.resource(doc).firstHolder})
 		}},
 		{"holders out of order", func(s *State) {
-			n := s.name(doc)
+			n := s.resource(doc)
 			second := s.holders.first(doc)
-			s.holders.Delete(namedPlace{doc, second})
-			s.holders.Set(namedPlace{doc, n.holder})
-			n.holder = second
-			s.setName(doc, n)
+			s.holders.Delete(claimRef{doc, second})
+			s.holders.Set(claimRef{doc, n.firstHolder})
+			n.firstHolder = second
+			s.storeResource(doc, n)
 		}},
-		{"holder beyond a limit", func(s *State) { p, _ := s.places.Get(s.name(doc).holder); p.limit = 1; s.places.Set(p.id, p) }},
-		{"strictest limit forgotten", func(s *State) { n := s.name(doc); n.strictest = 0; s.setName(doc, n) }},
+		{"holder beyond a limit", func(s *State) { p, _ := s.claims.Get(s.resource(doc).firstHolder); p.limit = 1; s.claims.Set(p.id, p) }},
+		{"strictest limit forgotten", func(s *State) { n := s.resource(doc); n.minLimit = 0; s.storeResource(doc, n) }},
 		{"looser limit forgotten", func(s *State) { s.limits.PopMin() }},
-		{"kept place forgotten", func(s *State) { s.kept.PopMin() }},
-		{"waiter lost", func(s *State) { n := s.name(doc); n.waiting = 0; s.setName(doc, n) }},
+		{"kept place forgotten", func(s *State) { s.revoked.PopMin() }},
+		{"waiter lost", func(s *State) { n := s.resource(doc); n.waiting = 0; s.storeResource(doc, n) }},
 		{"waiter that could hold", func(s *State) {
 			p := s.nextWaiter(doc)
 			p.limit = 0
-			s.places.Set(p.id, p)
+			s.claims.Set(p.id, p)
 		}},
-		{"waiter in no queue", func(s *State) { p := s.nextWaiter(doc); s.queue.Delete(namedPlace{doc, p.id}) }},
-		{"waiter for a name that nobody knows", func(s *State) { s.queue.Set(namedPlace{nameKey{Locks, "nowhere"}, 1}) }},
-		{"free name in use", func(s *State) { s.free.Set(1, doc) }},
-		{"free name lost", func(s *State) { s.free.PopMin() }},
+		{"waiter in no queue", func(s *State) { p := s.nextWaiter(doc); s.queue.Delete(claimRef{doc, p.id}) }},
+		{"waiter for a name that nobody knows", func(s *State) { s.queue.Set(claimRef{resourceKey{Locks, "nowhere"}, 1}) }},
+		{"free name in use", func(s *State) { s.idle.Set(1, doc) }},
+		{"free name lost", func(s *State) { s.idle.PopMin() }},
 		{"counts", func(s *State) { s.used.waiting++ }},
 		{"bytes", func(s *State) { s.used.bytes++ }},
-		{"recent end from the future", func(s *State) { s.recent.add(recentEnd{at: s.clock + 1, reason: Expired}) }},
-		{"recent ends out of order", func(s *State) { s.recent.add(recentEnd{reason: Expired}) }},
-		{"recent end in no chain", func(s *State) { clear(s.recent.heads) }},
+		{"recent end from the future", func(s *State) { s.tombstones.add(tombstone{at: s.clock + 1, reason: Expired}) }},
+		{"recent ends out of order", func(s *State) { s.tombstones.add(tombstone{reason: Expired}) }},
+		{"recent end in no chain", func(s *State) { clear(s.tombstones.buckets) }},
 		{"several locks at once, one held alone", func(s *State) {
-			s.grant([]place{s.nextWaiter(nameKey{Locks, "further"})})
+			s.grant([]claim{s.nextWaiter(resourceKey{Locks, "further"})})
 		}},
 		{"several locks at once, one forgotten", func(s *State) {
-			p := s.nextWaiter(nameKey{Locks, "further"})
-			p.together = false
-			s.places.Set(p.id, p)
+			p := s.nextWaiter(resourceKey{Locks, "further"})
+			p.multiLock = false
+			s.claims.Set(p.id, p)
 		}},
-		{"session from the future", func(s *State) { s.session = 0 }},
+		{"session from the future", func(s *State) { s.lastSession = 0 }},
 		{"archive lost", func(s *State) { s.archives.PopMin() }},
 		{"archive of no name", func(s *State) { s.archives.Set(1, "") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			populate(r)
 			r.do(acquire("slots", "s1", limit(3)))
 			r.do(acquire("slots", "s2", limit(4)))
@@ -115,7 +114,7 @@ func TestCheckFindsWhatIsBroken(t *testing.T) {
 			r.do(acquire("queue", "q2", wait))
 			r.do(acquire("queue", "q3", wait))
 			c.harm(r.s)
-			err := r.s.Check()
+			err := r.s.CheckInvariants()
 			if err == nil {
 				t.Fatal("not seen")
 			}
@@ -127,9 +126,9 @@ func TestCheckFindsWhatIsBroken(t *testing.T) {
 	}
 }
 
-// TestReaderThatFailsIsNotCalledCorrupt: a failing disk is another trouble than a damaged file.
-func TestReaderThatFailsIsNotCalledCorrupt(t *testing.T) {
-	r := newRig(t)
+// A failing disk is a different problem from a corrupt file.
+func TestRestore_ReadError_IsNotReportedAsCorrupt(t *testing.T) {
+	r := newFixture(t)
 	populate(r)
 	whole := snapshotBytes(t, r.s.Snapshot())
 	for _, at := range []int{len(snapshotMagic), len(snapshotMagic) + 1, len(whole) / 2, len(whole) - 2} {

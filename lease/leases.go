@@ -5,184 +5,185 @@ import (
 	"time"
 )
 
-// revokeLease ends a lease and releases all its places. With c.Force it is a forced release of all
-// names that the lease holds.
-func (s *commands) revokeLease(c *Command) Result {
+// revokeLease ends a lease and releases all its claims. With c.Force, every resource that the lease holds is
+// force-released.
+func (s *applier) revokeLease(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	switch {
 	case r.end.reason == Released:
 		return Result{Lease: c.Lease, Reason: Released}
 	case !alive:
-		return s.over(&r.end)
+		return s.leaseEndedResult(&r.end)
 	}
 	reason := Released
 	if c.Force {
-		reason = Forced
+		reason = ForceReleased
 	}
-	s.endLease(r, reason, c.Why)
+	s.endLease(r, reason, c.Message)
 	return Result{Lease: c.Lease, Owner: r.owner, Reason: reason}
 }
 
-// createLease creates an explicit lease. Repeated with the same ID, it renews the lease.
-func (s *commands) createLease(c *Command) Result {
+// createLease creates an explicit lease. If it is repeated with the same ID, it renews the lease.
+func (s *applier) createLease(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		if refused := s.mayCreate(c, &r); refused.Code != OK {
-			return refused
+		if rejected := s.checkCreate(c, &r); rejected.Code != OK {
+			return rejected
 		}
-		r = record{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, account: c.Account,
+		r = leaseRecord{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, keyName: c.KeyName,
 			lockDelay: c.LockDelay}
-		if refused, full := s.full(c, true, r.bytes()); full {
-			return refused
+		if rejected, full := s.checkQuota(c, true, r.bytes()); full {
+			return rejected
 		}
 		s.used.bytes += r.bytes()
-		s.accounts.add(r.account, +1)
-		s.start(&r, r.ttl)
-		result := s.reportLease(&r)
+		s.claimsByKey.add(r.keyName, +1)
+		s.storeLease(&r, r.ttl)
+		result := s.leaseResult(&r)
 		result.Created = true
 		return result
 	}
 	if !r.explicit {
-		return otherLease(DetailOtherName)
+		return leaseMismatch(DetailOtherResource)
 	}
-	if param := mismatchLease(c, &r); param != "" {
+	if param := mismatchedLeaseParam(c, &r); param != "" {
 		return Result{Code: LeaseMismatch, Param: param}
 	}
-	if c.Given&GivenMetadata != 0 && !slices.Equal(c.Metadata, r.metadata) {
+	if c.Fields&FieldMetadata != 0 && !slices.Equal(c.Metadata, r.metadata) {
 		return Result{Code: LeaseMismatch, Param: "metadata"}
 	}
-	return s.renewAll(&r, r.ttl)
+	return s.renewAndListClaims(&r, r.ttl)
 }
 
-// renewLease renews any lease and returns all its places.
-func (s *commands) renewLease(c *Command) Result {
+// renewLease renews an explicit or implicit lease and returns all its claims.
+func (s *applier) renewLease(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		return s.over(&r.end)
+		return s.leaseEndedResult(&r.end)
 	}
 	d := r.ttl
 	if !r.explicit {
-		p, _ := s.places.Get(r.places.at(0))
-		d = s.termAt(&r, &p)
+		cl, _ := s.claims.Get(r.claims.at(0))
+		d = s.renewalTTL(&r, &cl)
 	}
-	return s.renewAll(&r, d)
+	return s.renewAndListClaims(&r, d)
 }
 
-// renewAll renews a lease until d from now and returns all its places. By that, its caller is told of
-// all grants that do not count as waiting.
-func (s *commands) renewAll(r *record, d time.Duration) Result {
-	if s.inLockDelay(r) { // its ephemeral values are gone
-		return s.over(&end{reason: Expired, at: r.lockDelayStart().at})
+// renewAndListClaims renews a lease to expire d from now and returns all its claims. This notifies the caller of
+// every grant that claimsOf does not report as waiting.
+func (s *applier) renewAndListClaims(r *leaseRecord, d time.Duration) Result {
+	if s.inLockDelay(r) { // its ephemeral values have already been deleted
+		return s.leaseEndedResult(&leaseEnd{reason: Expired, at: r.lockDelayStart().at})
 	}
-	for id := range r.places.all() {
-		if p := s.placeHead(id); p.token > 0 && !p.told && p.until == 0 {
-			p, _ = s.places.Get(id)
-			s.tellCaller(r, &p)
+	for id := range r.claims.all() {
+		if cl := s.claimHeader(id); cl.token > 0 && !cl.notified && cl.expiresAt == 0 {
+			cl, _ = s.claims.Get(id)
+			s.markCallerNotified(r, &cl)
 		}
 	}
-	left := r.deadline.Sub(s.clock)
-	s.prolong(r, d)
-	result := s.reportLease(r)
-	result.Left = left
+	remaining := r.deadline.Sub(s.clock)
+	s.extend(r, d)
+	result := s.leaseResult(r)
+	result.RemainingBefore = remaining
 	return result
 }
 
 // renew renews the lease that holds a lock, or that leads or waits in an election. It may also
 // change the value of a candidate.
-func (s *commands) renew(c *Command) Result {
+func (s *applier) renew(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		return s.over(&r.end)
+		return s.leaseEndedResult(&r.end)
 	}
-	p, ok := s.placeAt(&r, nameKey{c.Space, c.Name})
+	cl, ok := s.findClaim(&r, resourceKey{c.Space, c.Name})
 	if !ok {
-		return s.elsewhere(&r, c)
+		return s.notHolderResult(&r, c)
 	}
-	if p.standing() == Waiting && p.space == Locks {
-		return Result{Code: NotHolder, Lease: r.id, Standing: Waiting}
+	if cl.state() == Waiting && cl.space == Locks {
+		return Result{Code: NotHolder, Lease: r.id, State: Waiting}
 	}
-	if c.Given&GivenValue != 0 && c.Value != p.value {
-		if refused, full := s.full(c, false, uint64(max(0, len(c.Value)-len(p.value)))); full {
-			return refused
+	if c.Fields&FieldValue != 0 && c.Value != cl.value {
+		if rejected, full := s.checkQuota(c, false, uint64(max(0, len(c.Value)-len(cl.value)))); full {
+			return rejected
 		}
-		s.setValue(&p, c.Value)
+		s.setCandidateValue(&cl, c.Value)
 	}
-	s.tellCaller(&r, &p)
-	left := r.deadline.Sub(s.clock)
-	s.prolong(&r, s.termAt(&r, &p))
-	result := s.report(&r, &p)
-	result.Left = left
+	s.markCallerNotified(&r, &cl)
+	remaining := r.deadline.Sub(s.clock)
+	s.extend(&r, s.renewalTTL(&r, &cl))
+	result := s.claimResult(&r, &cl)
+	result.RemainingBefore = remaining
 	return result
 }
 
-// tellCaller records that a renewal reports a grant to a caller that is not one of the attempts.
-func (s *commands) tellCaller(r *record, p *place) {
-	if p.standing() == Holding && !p.told {
-		p.told = true
-		s.keepPlace(r, p)
+// markCallerNotified records that a renewal is reporting the grant to a caller that is not one of the attached
+// attempts.
+func (s *applier) markCallerNotified(r *leaseRecord, cl *claim) {
+	if cl.state() == Holding && !cl.notified {
+		cl.notified = true
+		s.refreshClaim(r, cl)
 	}
 }
 
-// keepAlive renews the leases that a sidecar keeps for its clients, and returns the state of each.
-// It does not renew leases that callers renew themselves. Of an explicit lease it renews only the
-// place of a request that waits for a lock.
-func (s *commands) keepAlive(c *Command) Result {
-	list := make([]Kept, len(c.Renewals))
+// keepAlive renews the leases that a sidecar maintains on behalf of its clients and returns the state of each. It
+// does not renew leases that callers renew themselves. For an explicit lease it renews only the claim of a request
+// that is waiting for a lock.
+func (s *applier) keepAlive(c *Command) Result {
+	results := make([]RenewalResult, len(c.Renewals))
 	for i := range c.Renewals {
-		list[i] = s.keepOne(&c.Renewals[i])
+		results[i] = s.keepAliveOne(&c.Renewals[i])
 	}
-	return Result{Kept: list}
+	return Result{Renewals: results}
 }
 
 // resume moves holds to the command's sidecar after their clients lost the connection to the previous
 // one. It returns one result per renewal, like keepAlive.
-func (s *commands) resume(c *Command) Result {
-	list := make([]Kept, len(c.Renewals))
+func (s *applier) resume(c *Command) Result {
+	results := make([]RenewalResult, len(c.Renewals))
 	for i := range c.Renewals {
-		list[i] = s.resumeOne(c, &c.Renewals[i])
+		results[i] = s.resumeOne(c, &c.Renewals[i])
 	}
-	return Result{Kept: list}
+	return Result{Renewals: results}
 }
 
 // resumeOne attaches an attempt to a grant, as a repeated acquire does. The lease must be implicit and
 // hold exactly the names of the renewal, because the result confirms all of them to the client.
-func (s *commands) resumeOne(c *Command, k *Renewal) Kept {
-	r, alive := s.lease(k.Lease)
+func (s *applier) resumeOne(c *Command, req *Renewal) RenewalResult {
+	r, alive := s.lease(req.Lease)
 	if !alive {
-		return s.keepOne(k)
+		return s.keepAliveOne(req)
 	}
-	p, found := s.placeAt(&r, nameKey{k.Space, k.Name})
-	if !found || r.explicit || p.standing() != Holding || !s.hasOnly(&r, append([]string{k.Name}, k.More...)) {
-		return Kept{Code: LeaseMismatch}
+	cl, found := s.findClaim(&r, resourceKey{req.Space, req.Name})
+	if !found || r.explicit || cl.state() != Holding || !s.hasExactNames(&r, append([]string{req.Name}, req.ExtraNames...)) {
+		return RenewalResult{Code: LeaseMismatch}
 	}
-	s.attend(&Command{Identity: c.Identity, Attempt: k.Attempt}, r, p)
-	kept := s.keepOne(k)
-	kept.Owner, kept.Limit = p.owner, p.limit
-	return kept
+	s.attachAndRenew(&Command{CommandID: c.CommandID, Attempt: req.Attempt}, r, cl)
+	result := s.keepAliveOne(req)
+	result.Owner, result.Limit = cl.owner, cl.limit
+	return result
 }
 
-func (s *commands) keepOne(k *Renewal) Kept {
-	r, alive := s.lease(k.Lease)
+func (s *applier) keepAliveOne(req *Renewal) RenewalResult {
+	r, alive := s.lease(req.Lease)
 	if !alive {
-		return Kept{Code: LeaseEnded, Reason: r.end.reason, Why: r.end.why}
+		return RenewalResult{Code: LeaseEnded, Reason: r.end.reason, Message: r.end.message}
 	}
-	p, found := s.placeAt(&r, nameKey{k.Space, k.Name})
-	if !found || r.explicit && k.Hold || k.Attempt != 0 && p.find(k.Attempt) < 0 {
-		return Kept{Code: LeaseMismatch}
+	cl, found := s.findClaim(&r, resourceKey{req.Space, req.Name})
+	if !found || r.explicit && req.Hold || req.Attempt != 0 && cl.attemptIndex(req.Attempt) < 0 {
+		return RenewalResult{Code: LeaseMismatch}
 	}
-	if k.Hold && p.standing() == Holding && !p.toldTo(k.Attempt) {
-		p.tell(k.Attempt, true)
-		s.places.Set(p.id, p)
+	if req.Hold && cl.state() == Holding && !cl.wasNotified(req.Attempt) {
+		cl.markNotified(req.Attempt, true)
+		s.claims.Set(cl.id, cl)
 	}
-	switch waits := p.space == Locks && p.standing() == Waiting; {
-	case waits && r.explicit:
-		s.keepPlace(&r, &p)
-	case waits || k.Hold:
-		s.prolong(&r, s.termAt(&r, &p))
+	switch waiting := cl.space == Locks && cl.state() == Waiting; {
+	case waiting && r.explicit:
+		s.refreshClaim(&r, &cl)
+	case waiting || req.Hold:
+		s.extend(&r, s.renewalTTL(&r, &cl))
 	}
-	kept := Kept{Standing: p.standing(), Token: p.token, Remaining: r.deadline.Sub(s.clock)}
-	if kept.Standing == Waiting {
-		kept.Position = s.position(&p)
+	result := RenewalResult{State: cl.state(), Token: cl.token, Remaining: r.deadline.Sub(s.clock)}
+	if result.State == Waiting {
+		result.Position = s.position(&cl)
 	}
-	return kept
+	return result
 }

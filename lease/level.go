@@ -1,19 +1,18 @@
 package lease
 
-// Level is a feature level of a group: it says which operations and fields the group uses. The Raft
-// leader raises it once all sidecars have known the next level for a day. Until then, each release
-// writes byte for byte what the release before it writes. So sidecars can be upgraded one by one, and
-// go back.
+// Level is a cluster's feature level, which determines the operations and fields that the cluster uses. The Raft
+// leader raises it once every node has supported the next level for a day. Until then, a release writes exactly the
+// same bytes as its predecessor, so nodes can be upgraded one at a time and downgraded again.
 type Level uint32
 
-// levels has the first release that knows each level, from level 1 on. A change of what Apply does needs
-// a new level, too: compare with [State.Level] there.
+// levels lists the first release that supports each level, starting at level 1. Any change to the behavior of Apply
+// also needs a new level and must be conditional on [State.Level].
 var levels = []string{"v1.0.0"}
 
-// NewestLevel returns the highest level that this build knows.
+// NewestLevel returns the highest level that this build supports.
 func NewestLevel() Level { return Level(len(levels)) }
 
-// Release returns the first release that knows the level; empty if this build does not know it.
+// Release returns the first release that supports the level, or "" if this build does not support it.
 func (l Level) Release() string {
 	if l < 1 || l > NewestLevel() {
 		return ""
@@ -21,8 +20,8 @@ func (l Level) Release() string {
 	return levels[l-1]
 }
 
-// NewerError means that a group uses features that this build does not know. It wraps [ErrNewer].
-type NewerError struct{ Release string } // the first one that knows them
+// NewerError means that the cluster uses features that this build does not support. It wraps [ErrNewer].
+type NewerError struct{ Release string } // the first release that supports them
 
 func (e *NewerError) Error() string {
 	return "written by a newer version of sidelock; this data needs " + e.Release + " or a later release"
@@ -30,13 +29,13 @@ func (e *NewerError) Error() string {
 
 func (e *NewerError) Unwrap() error { return ErrNewer }
 
-// level codes a feature level and its release, so that an older release can name the one it needs. It
-// comes before all that a later release may change.
+// level encodes or decodes a feature level along with its release, so that an older build can report which release is
+// needed. It precedes everything that a later release may change.
 func (c *codec) level(l *Level) {
 	release := l.Release()
-	number(c, l)
-	text(c, &release)
-	if c.decodes && *l > NewestLevel() {
+	uvarint(c, l)
+	str(c, &release)
+	if c.decoding && *l > NewestLevel() {
 		c.fail(&NewerError{release})
 	}
 }

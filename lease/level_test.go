@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// withNextRelease calls f in a build that knows one more feature level.
+// withNextRelease calls f as if the build supported one more feature level.
 func withNextRelease(f func()) {
 	before := levels
 	levels = append(levels[:len(levels):len(levels)], "v9.9.9")
@@ -15,12 +15,12 @@ func withNextRelease(f func()) {
 	f()
 }
 
-// TestLevel_OfLaterRelease_NamesThatRelease: an old replica stops at the entry that raises the level, and
-// at a snapshot after it, before it reads anything that it does not know.
-func TestLevel_OfLaterRelease_NamesThatRelease(t *testing.T) {
+// An old replica stops at the entry that raises the level, and at any later snapshot, before it reads anything that
+// it does not support.
+func TestLevel_Unsupported_ErrorNamesRequiredRelease(t *testing.T) {
 	var entry, snapshot []byte
 	withNextRelease(func() {
-		r := newRig(t)
+		r := newFixture(t)
 		e := Entry{Term: r.term, Commands: []Command{{Op: OpConfigure, Level: NewestLevel()}}}
 		entry = AppendEntry(nil, &e)
 		r.apply(e.Commands...)
@@ -44,13 +44,13 @@ func TestLevel_OfLaterRelease_NamesThatRelease(t *testing.T) {
 	}
 }
 
-// TestLevel_NewGroup_StartsAtFirstLevel: a group has a level from its first entry on.
-func TestLevel_NewGroup_StartsAtFirstLevel(t *testing.T) {
+// A cluster has a feature level from its first entry.
+func TestLevel_NewCluster_StartsAtFirstLevel(t *testing.T) {
 	if level := New().Level(); level != 0 {
 		t.Errorf("level %d without a group", level)
 	}
-	r := newRig(t)
-	if r.pass(time.Second); r.s.Level() != 1 {
+	r := newFixture(t)
+	if r.tick(time.Second); r.s.Level() != 1 {
 		t.Errorf("level %d", r.s.Level())
 	}
 }

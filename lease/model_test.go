@@ -14,21 +14,20 @@ import (
 	"pgregory.net/rapid"
 )
 
-// everydayChecks is how many sequences each half of the test plays without flags. For a long run:
+// defaultChecks is the number of histories that each half of the test runs by default. For a long run:
 //
-//	go test ./lease -run TestStateMachineIsLikeItsNaiveTwin -rapid.checks=1000000
-var everydayChecks = testenv.Cases(1_000, 3_000)
+//	go test ./lease -run TestStateMachine_RandomHistory_MatchesReferenceModel -rapid.checks=1000000
+var defaultChecks = testenv.Cases(1_000, 3_000)
 
-// TestStateMachineIsLikeItsNaiveTwin plays random histories to a State and to its twin and compares
-// every answer and, after every entry, the whole of what they hold. With the same history it shows
-// that neither the batching of commands nor their doubling nor a restart from a snapshot at any
-// point makes a difference (properties P1, P2, P5 to P9, P13, P18).
-func TestStateMachineIsLikeItsNaiveTwin(t *testing.T) {
+// This test applies random histories to a State and to the reference model. It compares every result and, after every
+// entry, their entire contents. With the same history it shows that batching, duplicating commands and restarting
+// from a snapshot at any point make no difference (properties P1, P2, P5 to P9, P13, P18).
+func TestStateMachine_RandomHistory_MatchesReferenceModel(t *testing.T) {
 	asked := false
 	flag.Visit(func(f *flag.Flag) { asked = asked || f.Name == "rapid.checks" })
 	if checks := flag.Lookup("rapid.checks"); !asked {
 		before := checks.Value.String()
-		if err := checks.Value.Set(fmt.Sprint(everydayChecks)); err != nil {
+		if err := checks.Value.Set(fmt.Sprint(defaultChecks)); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = checks.Value.Set(before) })
@@ -40,7 +39,7 @@ func TestStateMachineIsLikeItsNaiveTwin(t *testing.T) {
 		t.Run(fmt.Sprint(half), func(t *testing.T) {
 			t.Parallel()
 			rapid.Check(t, func(t *rapid.T) {
-				g := newGame(t)
+				g := newModelRunner(t)
 				for range 1 + draw(t, "steps", 24) {
 					g.step()
 				}
@@ -50,48 +49,48 @@ func TestStateMachineIsLikeItsNaiveTwin(t *testing.T) {
 	}
 }
 
-// game plays one history.
-type game struct {
+// modelRunner generates and runs one history.
+type modelRunner struct {
 	t     *rapid.T
-	s     *State // takes each entry as it is
-	other *State // takes the same commands one by one, each of them twice, and is restarted now and then
-	twin  *twin
+	s     *State // applies each entry as it is
+	other *State // applies each command alone and twice, and restarts occasionally
+	twin  *refModel
 	index uint64
 	now   Time
 	seq   uint64
-	last  Token     // of the last grant seen
-	owner ID        // its lease; locks that it took together have one token
-	made  []Command // every command so far, those too that are still under way
+	last  Token     // token of the last grant seen
+	owner ID        // lease of that grant; a multi-lock acquire has one token
+	made  []Command // all commands so far, including those still in flight
 	past  []Entry
-	style style
+	style workload
 
 	snap  Snapshot // taken at some point
-	taken []byte   // what it wrote then
+	taken []byte   // the bytes that snap wrote when it was taken
 }
 
-// style has what the commands of one history are made of. Most histories use only a part of it, so the
-// same few leases and names meet again and again.
-type style struct {
+// workload holds the values from which the commands of one history are drawn. Most histories use only a subset, so
+// that the same few leases and resources interact repeatedly.
+type workload struct {
 	ops    []Op
 	leases []ID
-	names  []nameKey
-	groups [][]string // of names that one request takes at once
+	names  []resourceKey
+	groups [][]string // sets of names for multi-lock acquires
 	ttls   []time.Duration
 	pauses []time.Duration
 	rounds []string
 }
 
-func newStyle(t *rapid.T) style {
-	if draw(t, "long", 3) == 0 { // names stay taken for longer than the end of their lease is remembered
-		return style{[]Op{OpAcquire, OpForceRelease, OpForceRelease, OpRelease, OpDisconnect, some(t, "op", allOps)[0]}, allIDs[2:5],
-			allNames[:2], together, []time.Duration{MaxTTL}, []time.Duration{RememberEnded + time.Minute}, allRounds[:2]}
+func newWorkload(t *rapid.T) workload {
+	if draw(t, "long", 3) == 0 { // revoked claims outlive their lease's tombstone
+		return workload{[]Op{OpAcquire, OpForceRelease, OpForceRelease, OpRelease, OpDisconnect, drawSubset(t, "op", allOps)[0]}, allIDs[2:5],
+			allNames[:2], together, []time.Duration{MaxTTL}, []time.Duration{TombstoneTTL + time.Minute}, allRounds[:2]}
 	}
-	return style{append(some(t, "ops", allOps), OpAcquire, OpAcquire), some(t, "leases", allIDs),
-		some(t, "names", allNames), some(t, "groups", together), some(t, "ttls", allTTLs), some(t, "pauses", pauses), some(t, "rounds", allRounds)}
+	return workload{append(drawSubset(t, "ops", allOps), OpAcquire, OpAcquire), drawSubset(t, "leases", allIDs),
+		drawSubset(t, "names", allNames), drawSubset(t, "groups", together), drawSubset(t, "ttls", allTTLs), drawSubset(t, "pauses", pauses), drawSubset(t, "rounds", allRounds)}
 }
 
-// some draws one to four elements of a list, or all of it.
-func some[T any](t *rapid.T, label string, list []T) (part []T) {
+// drawSubset draws one to four elements of a list, or the whole list.
+func drawSubset[T any](t *rapid.T, label string, list []T) (part []T) {
 	for range draw(t, label, 5) {
 		part = append(part, list[draw(t, label, len(list))])
 	}
@@ -101,11 +100,11 @@ func some[T any](t *rapid.T, label string, list []T) (part []T) {
 	return part
 }
 
-func newGame(t *rapid.T) *game {
+func newModelRunner(t *rapid.T) *modelRunner {
 	settings := DefaultSettings()
-	settings.MaxWaiters, settings.MaxLeases, settings.MaxFree = 3, 6, 2
-	settings.MaxRecent = uint64(rapid.IntRange(4, 9).Draw(t, "most recent leases"))
-	g := &game{t: t, s: New(), other: New(), twin: newTwin(settings), last: firstToken, style: newStyle(t)}
+	settings.MaxWaiters, settings.MaxLeases, settings.MaxIdle = 3, 6, 2
+	settings.MaxTombstones = uint64(rapid.IntRange(4, 9).Draw(t, "most recent leases"))
+	g := &modelRunner{t: t, s: New(), other: New(), twin: newRefModel(settings), last: firstToken, style: newWorkload(t)}
 	boot := Entry{Term: 1, Commands: []Command{{Op: OpConfigure, MinToken: firstToken, Settings: &settings}}}
 	g.index++
 	g.s.Apply(g.index, 1, boot)
@@ -113,23 +112,23 @@ func newGame(t *rapid.T) *game {
 	first := []Command{{Op: OpOpenSession, Node: "n1"}, {Op: OpOpenSession, Node: "n2"}}
 	if rapid.Bool().Draw(t, "explicit leases") {
 		for i, lease := range allIDs[:2] {
-			identity := Identity{Session: 1, Seq: uint64(i) + 1}
-			first = append(first, Command{Identity: identity, Op: OpCreateLease, Lease: lease, Owner: "o", TTL: time.Minute})
+			identity := CommandID{Session: 1, Seq: uint64(i) + 1}
+			first = append(first, Command{CommandID: identity, Op: OpCreateLease, Lease: lease, Owner: "o", TTL: time.Minute})
 		}
 		g.seq = 2
 	}
-	g.entry(first)
+	g.applyEntry(first)
 	return g
 }
 
-var attempts = []uint64{0, 1, 2, 3, 1<<32 + 1, 1<<32 + 2} // of two sidecars
+var attempts = []uint64{0, 1, 2, 3, 1<<32 + 1, 1<<32 + 2} // attempt IDs from two sidecars
 
 var pauses = []time.Duration{0, 0, 0, 0, 0, 1, time.Second / 2, time.Second, 3 * time.Second, 5 * time.Second,
 	9 * time.Second,
-	10 * time.Second, 15 * time.Second, 61 * time.Second, time.Hour, RememberEnded + time.Minute,
-	-3 * time.Second} // a new Raft leader may stamp less than the last one did
+	10 * time.Second, 15 * time.Second, 61 * time.Second, time.Hour, TombstoneTTL + time.Minute,
+	-3 * time.Second} // a new Raft leader may stamp an earlier time
 
-func (g *game) step() {
+func (g *modelRunner) step() {
 	switch draw(g.t, "aside", 20) {
 	case 0:
 		g.restart()
@@ -137,27 +136,27 @@ func (g *game) step() {
 		g.snap = g.s.Snapshot()
 		g.taken = g.bytes(g.snap)
 	case 2:
-		g.otherTerm()
+		g.applyStaleEntry()
 	}
 	before := g.now
-	switch moments := g.twin.moments(); draw(g.t, "time", 6) {
+	switch moments := g.twin.deadlines(); draw(g.t, "time", 6) {
 	case 0:
 		g.now = g.now.Add(pick(g, "pause", g.style.pauses))
 	case 1:
 		g.now = max(g.now, pick(g, "moment", append(moments, g.now)))
 	}
 	if g.now.Sub(before) > SessionTimeout {
-		g.entry([]Command{{Op: OpOpenSession, Node: "n1"}}) // those before have ended
+		g.applyEntry([]Command{{Op: OpOpenSession, Node: "n1"}}) // the earlier sessions have expired
 	}
 	var commands []Command
 	for range max(1, draw(g.t, "commands", 7)-2) {
 		commands = append(commands, g.command())
 	}
-	g.entry(commands)
+	g.applyEntry(commands)
 }
 
-// entry applies commands to all three and compares them.
-func (g *game) entry(commands []Command) {
+// applyEntry applies commands to both states and the model, and compares them.
+func (g *modelRunner) applyEntry(commands []Command) {
 	g.index++
 	e := Entry{Term: 1, Now: g.now, Wall: int64(g.now) / 1000, Commands: commands}
 	g.past = append(g.past, e)
@@ -165,20 +164,20 @@ func (g *game) entry(commands []Command) {
 	g.twin.advance(g.now)
 	for i, c := range commands {
 		want := g.twin.do(c)
-		if diff := compare(&results[i], &want); diff != "" {
-			g.fatalf("at %v %s\n got %+v\nwant %+v\n%s", g.now, show(&c), results[i], want, diff)
+		if diff := diffResults(&results[i], &want); diff != "" {
+			g.fatalf("at %v %s\n got %+v\nwant %+v\n%s", g.now, formatCommand(&c), results[i], want, diff)
 		}
 		one := Entry{Term: 1, Now: e.Now, Wall: e.Wall, Commands: []Command{c}}
 		for range 2 {
 			alone, _ := g.other.Apply(g.index, 1, one)
-			if err := g.other.Check(); err != nil {
-				g.fatalf("at %v %s: %v", g.now, show(&c), err)
+			if err := g.other.CheckInvariants(); err != nil {
+				g.fatalf("at %v %s: %v", g.now, formatCommand(&c), err)
 			}
 			if c.Op == OpOpenSession {
-				break // not made to be repeated: it would open two
+				break // not idempotent: it would open two sessions
 			}
-			if diff := compare(&alone[0], &results[i]); diff != "" {
-				g.fatalf("at %v %s: alone or again %+v\n in its batch %+v: %s", g.now, show(&c), alone[0], results[i], diff)
+			if diff := diffResults(&alone[0], &results[i]); diff != "" {
+				g.fatalf("at %v %s: alone or again %+v\n in its batch %+v: %s", g.now, formatCommand(&c), alone[0], results[i], diff)
 			}
 		}
 	}
@@ -190,29 +189,29 @@ func (g *game) entry(commands []Command) {
 			g.last, g.owner = e.Token, e.Lease
 		}
 	}
-	if err := g.s.Check(); err != nil {
+	if err := g.s.CheckInvariants(); err != nil {
 		g.fatalf("at %v: %v", g.now, err)
 	}
-	g.same()
+	g.compareState()
 }
 
-// fatalf ends the test, and tells the whole history.
-func (g *game) fatalf(format string, args ...any) {
+// fatalf fails the test and prints the whole history.
+func (g *modelRunner) fatalf(format string, args ...any) {
 	for i := range g.past {
 		for j := range g.past[i].Commands {
-			g.t.Logf("%v: %s", time.Duration(g.past[i].Now), show(&g.past[i].Commands[j]))
+			g.t.Logf("%v: %s", time.Duration(g.past[i].Now), formatCommand(&g.past[i].Commands[j]))
 		}
 	}
 	g.t.Fatalf(format, args...)
 }
 
-// same compares what the state holds with what the twin holds.
-func (g *game) same() {
+// compareState compares the contents of the state with those of the model.
+func (g *modelRunner) compareState() {
 	s, w := g.s, g.twin
-	if s.token != w.token || s.clock != w.clock || s.leases.Len() != len(w.leases) || s.places.Len() != len(w.places) ||
-		s.recent.len() != len(w.ends) || s.sessions.Len() != len(w.sessions) {
+	if s.token != w.token || s.clock != w.clock || s.leases.Len() != len(w.leases) || s.claims.Len() != len(w.claims) ||
+		s.tombstones.len() != len(w.tombstones) || s.sessions.Len() != len(w.sessions) {
 		g.fatalf("%+v: %d places, token %d; the twin has %d leases, %d places, %d late ends, %d sessions, token %d", s.Counts(),
-			s.places.Len(), s.token, len(w.leases), len(w.places), len(w.ends), len(w.sessions), w.token)
+			s.claims.Len(), s.token, len(w.leases), len(w.claims), len(w.tombstones), len(w.sessions), w.token)
 	}
 	for _, l := range w.leases {
 		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.explicit != l.explicit {
@@ -220,43 +219,43 @@ func (g *game) same() {
 		}
 	}
 	for _, k := range allNames {
-		n := s.name(k)
-		g.samePlaces(k, slices.Collect(s.holdersOf(k, &n)), w.at(k, true))
-		g.samePlaces(k, slices.Collect(s.queue.of(k)), w.at(k, false))
+		n := s.resource(k)
+		g.compareClaims(k, slices.Collect(s.holdersOf(k, &n)), w.claimsAt(k, true))
+		g.compareClaims(k, slices.Collect(s.queue.forResource(k)), w.claimsAt(k, false))
 	}
-	if len(w.values) != s.stored.Len() {
-		g.fatalf("%d values, the twin has %d", s.stored.Len(), len(w.values))
+	if len(w.values) != s.values.Len() {
+		g.fatalf("%d values, the twin has %d", s.values.Len(), len(w.values))
 	}
 	for name, want := range w.values {
-		if v, _ := s.stored.Get(name); v.data != want.data || v.version != want.version || v.ends != want.ends {
+		if v, _ := s.values.Get(name); v.data != want.data || v.version != want.version || v.grantToken != want.grantToken {
 			g.fatalf("%s: value %+v, the twin's %+v", name, v, want)
 		}
 	}
 	for lock, all := range w.rounds {
 		known, _ := s.rounds.Get(lock)
 		last := all[len(all)-1]
-		if l := known.latest; l.Name != last.name || l.Outcome != last.how {
+		if l := known.latest; l.Name != last.name || l.State != last.how {
 			g.fatalf("%s: the last round is %+v, the twin's %+v", lock, l, last)
 		}
 	}
 }
 
-func (g *game) samePlaces(k nameKey, got []uint64, want []*twinPlace) {
+func (g *modelRunner) compareClaims(k resourceKey, got []uint64, want []*modelClaim) {
 	if len(got) != len(want) {
 		g.fatalf("%s: %d places, the twin has %d", k.name, len(got), len(want))
 	}
 	for i, t := range want {
-		p, _ := g.s.places.Get(got[i])
-		if p.lease != t.lease || p.token != t.token || p.until != max(t.until, t.dead) || p.ended != t.ended || p.value != t.value ||
-			!slices.EqualFunc(p.attempts, t.attempts, func(a callerAttempt, id uint64) bool { return a.id == id }) ||
-			p.heard() != t.heard() || p.told != t.forGood() || p.round.name() != t.round {
+		p, _ := g.s.claims.Get(got[i])
+		if p.lease != t.lease || p.token != t.token || p.expiresAt != max(t.until, t.abandonedAt) || p.endReason != t.ended || p.value != t.value ||
+			!slices.EqualFunc(p.attempts, t.attempts, func(a acquireAttempt, id uint64) bool { return a.id == id }) ||
+			p.anyNotified() != t.anyNotified() || p.notified != t.permanentlyNotified() || p.round.name() != t.round {
 			g.fatalf("%s: place %+v, the twin's %+v", k.name, p, *t)
 		}
 	}
 }
 
-// restart replaces the other state by what its snapshot says.
-func (g *game) restart() {
+// restart replaces the other state with one restored from its snapshot.
+func (g *modelRunner) restart() {
 	s, err := Restore(bytes.NewReader(g.bytes(g.other.Snapshot())))
 	if err != nil {
 		g.fatalf("restore: %v", err)
@@ -264,16 +263,16 @@ func (g *game) restart() {
 	g.other = s
 }
 
-// otherTerm delivers an entry that a deposed leader stamped: nothing happens.
-func (g *game) otherTerm() {
+// applyStaleEntry delivers an entry stamped by a deposed leader, which must have no effect.
+func (g *modelRunner) applyStaleEntry() {
 	g.index++
 	e := Entry{Term: 7, Now: g.now.Add(time.Hour), Commands: []Command{g.command()}}
 	g.s.Apply(g.index, 1, e)
 	g.other.Apply(g.index, 1, e)
-	g.same()
+	g.compareState()
 }
 
-func (g *game) finish() {
+func (g *modelRunner) finish() {
 	if g.s.Digest() != g.other.Digest() {
 		g.fatalf("another batching, or a restart, came to another state")
 	}
@@ -282,7 +281,7 @@ func (g *game) finish() {
 	}
 }
 
-func (g *game) bytes(snap Snapshot) []byte {
+func (g *modelRunner) bytes(snap Snapshot) []byte {
 	var b bytes.Buffer
 	if _, err := snap.WriteTo(&b); err != nil {
 		g.fatalf("%v", err)
@@ -291,7 +290,7 @@ func (g *game) bytes(snap Snapshot) []byte {
 }
 
 var (
-	allNames = []nameKey{{Locks, "a"}, {Locks, "b"}, {Locks, "c"}, {Elections, "a"}}
+	allNames = []resourceKey{{Locks, "a"}, {Locks, "b"}, {Locks, "c"}, {Elections, "a"}}
 	together = [][]string{{"a", "b"}, {"a", "c"}, {"b", "c"}, {"a", "b", "c"}}
 	allIDs   = []ID{id("s1"), id("s2"), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
@@ -300,10 +299,10 @@ var (
 	allTTLs   = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
 	allRounds = []string{"", "", "mon", "mon", "tue", "wed"}
 	changes   = []Settings{{MinTTL: MinTTL}, {MinTTL: 10 * time.Second}, {MinTTL: time.Hour}, {MaxLeases: 1}, {MaxLeases: 6},
-		{MaxWaiters: 1}, {MaxWaiters: 3, MinTTL: MinTTL}, {MaxRecent: 1}, {MaxRecent: 9, MaxLeases: 3}, {MaxFree: 1}}
+		{MaxWaiters: 1}, {MaxWaiters: 3, MinTTL: MinTTL}, {MaxTombstones: 1}, {MaxTombstones: 9, MaxLeases: 3}, {MaxIdle: 1}}
 )
 
-func pick[T any](g *game, label string, list []T) T {
+func pick[T any](g *modelRunner, label string, list []T) T {
 	return list[draw(g.t, label, len(list))]
 }
 
@@ -313,39 +312,38 @@ func draw(t *rapid.T, label string, n int) int {
 	return int(uint64(rapid.Uint32().Draw(t, label)*spread) * uint64(n) >> 32)
 }
 
-// chance is true once in so many times.
-func (g *game) chance(label string, in int) bool {
+// oneIn returns true with a probability of one in the given number.
+func (g *modelRunner) oneIn(label string, in int) bool {
 	return draw(g.t, label, in) == in-1
 }
 
-// command makes a new command, or takes an earlier one once more: a duplicate, or one that was long
-// under way.
-func (g *game) command() Command {
-	if len(g.made) > 0 && g.chance("earlier", 8) {
+// command returns a new command or an earlier one, which is either a duplicate or was delayed.
+func (g *modelRunner) command() Command {
+	if len(g.made) > 0 && g.oneIn("earlier", 8) {
 		return pick(g, "which", g.made)
 	}
 	if len(g.twin.sessions) == 0 {
 		return Command{Op: OpOpenSession, Node: "n3"}
 	}
-	c := g.fresh()
-	if len(g.made) > 0 && g.chance("repeat", 6) {
-		c = pick(g, "repeated", g.made) // its caller asks again
-		c.Identity, c.Cancel = Identity{}, 0
+	c := g.newCommand()
+	if len(g.made) > 0 && g.oneIn("repeat", 6) {
+		c = pick(g, "repeated", g.made) // the caller retries
+		c.CommandID, c.CancelSeq = CommandID{}, 0
 	}
 	if c.Op == OpOpenSession {
 		return c
 	}
 	g.seq++
 	c.Session, c.Seq = pick(g, "session", g.twin.sessions).id, g.seq
-	if g.chance("low", 8) {
-		c.Low = g.seq - min(g.seq, 4)
+	if g.oneIn("low", 8) {
+		c.MinPendingSeq = g.seq - min(g.seq, 4)
 	}
-	if slices.Contains([]Op{OpEndWait, OpDisconnect, OpDetach}, c.Op) && len(g.made) > 0 && g.chance("cancel", 3) {
+	if slices.Contains([]Op{OpEndWait, OpDisconnect, OpDetach}, c.Op) && len(g.made) > 0 && g.oneIn("cancel", 3) {
 		victim := pick(g, "victim", g.made)
-		c.Session, c.Cancel, c.Attempt = victim.Session, victim.Seq, victim.Attempt
+		c.Session, c.CancelSeq, c.Attempt = victim.Session, victim.Seq, victim.Attempt
 	}
 	g.made = append(g.made, c)
-	if g.chance("late", 10) { // it stays under way; another goes first
+	if g.oneIn("late", 10) { // delay it and let another command overtake
 		g.seq++
 		c.Seq = g.seq
 		g.made = append(g.made, c)
@@ -353,25 +351,25 @@ func (g *game) command() Command {
 	return c
 }
 
-func (g *game) renewal() Renewal {
+func (g *modelRunner) renewal() Renewal {
 	r := Renewal{Lease: pick(g, "renewed", g.style.leases), Hold: rapid.Bool().Draw(g.t, "hold")}
 	k := pick(g, "renewed name", g.style.names)
 	r.Space, r.Name = k.space, k.name
 	r.Attempt = pick(g, "attempt", attempts)
-	if l := g.twin.lease(r.Lease); l != nil && len(g.twin.of(l)) > 0 && !g.chance("another name", 4) {
-		p := pick(g, "renewed place", g.twin.of(l))
+	if l := g.twin.lease(r.Lease); l != nil && len(g.twin.claimsOf(l)) > 0 && !g.oneIn("another name", 4) {
+		p := pick(g, "renewed place", g.twin.claimsOf(l))
 		r.Space, r.Name = p.at.space, p.at.name
-		if p.many && !g.chance("one of several names", 4) {
-			for _, q := range g.twin.bound(p)[1:] {
-				r.More = append(r.More, q.at.name)
+		if p.multiLock && !g.oneIn("one of several names", 4) {
+			for _, q := range g.twin.siblings(p)[1:] {
+				r.ExtraNames = append(r.ExtraNames, q.at.name)
 			}
 		}
-		r.Attempt = pick(g, "its attempt", append(slices.Clone(g.twin.bound(p)[0].attempts), 0))
+		r.Attempt = pick(g, "its attempt", append(slices.Clone(g.twin.siblings(p)[0].attempts), 0))
 	}
 	return r
 }
 
-func (g *game) fresh() Command {
+func (g *modelRunner) newCommand() Command {
 	c := Command{Op: pick(g, "op", g.style.ops), Lease: pick(g, "lease", g.style.leases)}
 	k, tries := pick(g, "name", g.style.names), attempts
 	switch c.Op {
@@ -381,15 +379,15 @@ func (g *game) fresh() Command {
 		return Command{Op: OpConfigure, Settings: new(pick(g, "limits", changes))}
 	case OpCreateLease:
 		c.Owner, c.TTL = "o", pick(g, "ttl", g.style.ttls)
-		c.Given = Given(rapid.IntRange(0, 7).Draw(g.t, "given"))
+		c.Fields = FieldMask(rapid.IntRange(0, 7).Draw(g.t, "given"))
 		if rapid.Bool().Draw(g.t, "explicit") {
 			c.Lease = pick(g, "explicit lease", allIDs[:2])
 		}
 		g.charge(&c)
 		return c
 	case OpRenewLease, OpRevokeLease:
-		if c.Op == OpRevokeLease && g.chance("forced", 3) {
-			c.Force, c.Why = true, "why"
+		if c.Op == OpRevokeLease && g.oneIn("forced", 3) {
+			c.Force, c.Message = true, "why"
 		}
 		return c
 	case OpKeepAlive:
@@ -399,9 +397,9 @@ func (g *game) fresh() Command {
 		}
 		return c
 	}
-	if len(g.twin.places) > 0 && !g.chance("stranger", 4) && (c.Op != OpAcquire || g.chance("again", 3)) {
-		p := pick(g, "place", g.twin.places)
-		c.Lease, k = p.lease, p.at // one that has something to do with the name
+	if len(g.twin.claims) > 0 && !g.oneIn("stranger", 4) && (c.Op != OpAcquire || g.oneIn("again", 3)) {
+		p := pick(g, "place", g.twin.claims)
+		c.Lease, k = p.lease, p.at // use a lease that has a claim on the resource
 		tries = append(slices.Clone(p.attempts), 0)
 	}
 	if c.Op == OpStore {
@@ -412,82 +410,80 @@ func (g *game) fresh() Command {
 	case OpAcquire:
 		c.Owner, c.TTL = "o", pick(g, "ttl", g.style.ttls)
 		c.Limit, c.Wait = 1, rapid.IntRange(0, 3).Draw(g.t, "wait") > 0
-		c.Hold = g.chance("hold", 4)
-		if c.Space == Locks || g.chance("several leaders", 30) {
+		c.Hold = g.oneIn("hold", 4)
+		if c.Space == Locks || g.oneIn("several leaders", 30) {
 			c.Limit = uint32(rapid.IntRange(0, 3).Draw(g.t, "limit"))
 		}
 		if c.Space == Elections {
 			c.Value = pick(g, "value", []string{"", "x", "y"})
-		} else if g.chance("together", 3) {
+		} else if g.oneIn("together", 3) {
 			names := pick(g, "names", g.style.groups)
-			c.Name, c.More, c.Limit = names[0], names[1:], 1
+			c.Name, c.ExtraNames, c.Limit = names[0], names[1:], 1
 		} else if round := pick(g, "round", g.style.rounds); round != "" {
-			c.Limit, c.Round = 1, &RoundRequest{Name: round, Runs: uint32(rapid.IntRange(0, 3).Draw(g.t, "runs"))}
+			c.Limit, c.Round = 1, &RoundRequest{Name: round, MaxRuns: uint32(rapid.IntRange(0, 3).Draw(g.t, "runs"))}
 		}
 		c.Attempt = pick(g, "attempt", attempts)
-		if !c.Wait && c.Space == Locks && len(c.More) == 0 && g.chance("writes", 2) {
-			c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"}), Ends: g.chance("ends", 2)}
+		if !c.Wait && c.Space == Locks && len(c.ExtraNames) == 0 && g.oneIn("writes", 2) {
+			c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"}), Ephemeral: g.oneIn("ends", 2)}
 		}
-		if c.Space == Locks && c.Round == nil && len(c.More) == 0 && g.chance("consul", 3) {
+		if c.Space == Locks && c.Round == nil && len(c.ExtraNames) == 0 && g.oneIn("consul", 3) {
 			c.Value, c.Reclaim = "tag", true
 		}
-		if g.chance("gives parameters", 3) {
-			c.Given = Given(rapid.IntRange(0, 127).Draw(g.t, "given"))
+		if g.oneIn("gives parameters", 3) {
+			c.Fields = FieldMask(rapid.IntRange(0, 127).Draw(g.t, "given"))
 		}
 		g.charge(&c)
 	case OpRelease, OpForceRelease:
-		if c.Op == OpForceRelease && g.chance("by anybody", 2) {
+		if c.Op == OpForceRelease && g.oneIn("by anybody", 2) {
 			c.Lease = ""
 		}
-		c.Token, c.Unused = g.someToken(k, c.Lease), c.Op == OpRelease && g.chance("unused", 3)
-		if c.Op == OpRelease && !c.Unused && g.chance("exit", 2) {
-			c.Exit = new(uint8(rapid.IntRange(0, 1).Draw(g.t, "exit code")))
+		c.Token, c.NotStarted = g.drawToken(k, c.Lease), c.Op == OpRelease && g.oneIn("unused", 3)
+		if c.Op == OpRelease && !c.NotStarted && g.oneIn("exit", 2) {
+			c.ExitCode = new(uint8(rapid.IntRange(0, 1).Draw(g.t, "exit code")))
 		}
 		if c.Op == OpForceRelease {
-			c.Why, c.Immediate = "why", g.chance("immediate", 4)
-			c.DeleteValue = c.Space == Locks && g.chance("deletes value", 4)
+			c.Message, c.Immediate = "why", g.oneIn("immediate", 4)
+			c.DeleteValue = c.Space == Locks && g.oneIn("deletes value", 4)
 		}
 	case OpEndWait, OpDisconnect, OpDetach:
 		c.Attempt = pick(g, "attempt", tries)
 		if c.Op == OpDisconnect {
-			c.Told, c.Latest = rapid.Bool().Draw(g.t, "told"), rapid.Bool().Draw(g.t, "latest")
+			c.GrantDelivered, c.SupersedesEarlier = rapid.Bool().Draw(g.t, "told"), rapid.Bool().Draw(g.t, "latest")
 		}
 		if l := g.twin.lease(c.Lease); l != nil && c.Space == Locks && !l.explicit {
-			c.Name = pick(g, "its name", g.twin.of(l)).at.name
+			c.Name = pick(g, "its name", g.twin.claimsOf(l)).at.name
 		}
 	case OpRenew:
 		if c.Space == Elections && rapid.Bool().Draw(g.t, "new value") {
-			c.Value, c.Given = "z", GivenValue
+			c.Value, c.Fields = "z", FieldValue
 		}
 	}
 	return c
 }
 
-// store makes a command that writes or deletes a value, often under a condition.
-func (g *game) store(k nameKey) Command {
-	c := Command{Op: OpStore, Name: k.name, Token: g.someToken(k, "")}
-	if g.chance("version", 2) {
+// store returns a command that writes or deletes a value, often with a precondition.
+func (g *modelRunner) store(k resourceKey) Command {
+	c := Command{Op: OpStore, Name: k.name, Token: g.drawToken(k, "")}
+	if g.oneIn("version", 2) {
 		c.IfVersion = new(pick(g, "which version", []Version{0, g.twin.values[k.name].version, g.twin.deleted[k.name], Version(g.twin.token)}))
 	}
-	if !g.chance("deletes", 4) {
+	if !g.oneIn("deletes", 4) {
 		c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"})}
 	}
 	return c
 }
 
-// someToken is none, one of this lease's at the name, now or before, another holder's, or just a
-// recent one. charge makes some commands those of an API key with a quota. Two sidecars may know
-// two quotas.
-func (g *game) charge(c *Command) {
-	if g.chance("quota", 3) {
-		c.Account, c.Quota = pick(g, "key", []string{"web", "jobs"}), uint32(rapid.IntRange(1, 3).Draw(g.t, "quota of it"))
+// charge assigns some commands to an API key with a quota. Different nodes may be configured with different quotas.
+func (g *modelRunner) charge(c *Command) {
+	if g.oneIn("quota", 3) {
+		c.KeyName, c.Quota = pick(g, "key", []string{"web", "jobs"}), uint32(rapid.IntRange(1, 3).Draw(g.t, "quota of it"))
 	}
 }
 
-func (g *game) someToken(k nameKey, id ID) Token {
+func (g *modelRunner) drawToken(k resourceKey, id ID) Token {
 	l := g.twin.lease(id)
 	var own []Token
-	for _, p := range g.twin.at(k, true) {
+	for _, p := range g.twin.claimsAt(k, true) {
 		if p.lease == id || id == "" {
 			own = append(own, p.token)
 		}
@@ -503,16 +499,16 @@ func (g *game) someToken(k nameKey, id ID) Token {
 	return 0
 }
 
-// compare tells the first difference between two results in what a caller relies on. Texts for
-// people and copies of the command's own parameters are left out.
-func compare(got, want *Result) string {
+// diffResults describes the first difference between two results in the fields that a caller relies on. It ignores
+// human-readable text and copies of the command's own parameters.
+func diffResults(got, want *Result) string {
 	switch {
 	case got.Code != want.Code:
 		return "code"
 	case got.Session != want.Session:
 		return "session"
 	case want.Code == LeaseEnded || want.Code == NotHolder:
-		if got.Reason != want.Reason || got.EndedAgo != want.EndedAgo || got.Why != want.Why {
+		if got.Reason != want.Reason || got.EndedAgo != want.EndedAgo || got.Message != want.Message {
 			return "reason"
 		}
 		return ""
@@ -522,7 +518,7 @@ func compare(got, want *Result) string {
 		}
 		for i := range got.Holders {
 			a, b := &got.Holders[i], &want.Holders[i]
-			if a.Token != b.Token || a.ExpiresIn != b.ExpiresIn || a.Ended != b.Ended {
+			if a.Token != b.Token || a.ExpiresIn != b.ExpiresIn || a.EndReason != b.EndReason {
 				return "holders"
 			}
 		}
@@ -533,16 +529,16 @@ func compare(got, want *Result) string {
 		return ""
 	case want.Token != 0 && got.Token != want.Token:
 		return "token"
-	case got.Created != want.Created || got.Standing != want.Standing || got.Position != want.Position:
+	case got.Created != want.Created || got.State != want.State || got.Position != want.Position:
 		return "created, standing or position"
-	case !slices.Equal(got.Kept, want.Kept):
+	case !slices.Equal(got.Renewals, want.Renewals):
 		return "kept"
 	case got.Remaining != want.Remaining || got.FreeIn != want.FreeIn:
 		return "remaining"
-	case !slices.Equal(got.Places, want.Places):
+	case !slices.Equal(got.Claims, want.Claims):
 		return "places"
 	}
 	return ""
 }
 
-func show(c *Command) string { return strings.ReplaceAll(fmt.Sprintf("%+v", *c), "_", "") }
+func formatCommand(c *Command) string { return strings.ReplaceAll(fmt.Sprintf("%+v", *c), "_", "") }

@@ -6,30 +6,30 @@ import (
 	"time"
 )
 
-// view answers queries from the tables. It is read-only.
-type view struct {
-	head
+// reader is the read-only layer that builds results and serves queries from the tables.
+type reader struct {
+	header
 	tables
 }
 
-// report returns the state of a lease and its place, as the result for its caller.
-func (s *view) report(r *record, p *place) Result {
-	result := Result{Standing: p.standing(), Lease: r.id, Owner: p.owner, Token: p.token, Limit: p.limit, TTL: r.ttl,
-		Remaining: r.deadline.Sub(s.clock), Value: p.value, Metadata: p.metadata}
-	if p.token == 0 {
-		result.Position = s.position(p)
+// claimResult returns the state of a lease and its claim as a result for the caller.
+func (s *reader) claimResult(r *leaseRecord, cl *claim) Result {
+	result := Result{State: cl.state(), Lease: r.id, Owner: cl.owner, Token: cl.token, Limit: cl.limit, TTL: r.ttl,
+		Remaining: r.deadline.Sub(s.clock), Value: cl.value, Metadata: cl.metadata}
+	if cl.token == 0 {
+		result.Position = s.position(cl)
 	}
 	return result
 }
 
-// refusal returns the result for a request that is not granted, with the holders of the name, without
-// their metadata and values. nameIndex is the position of the name in the request.
-func (s *view) refusal(k nameKey, nameIndex int) Result {
-	n := s.name(k)
-	result := Result{Code: LockHeld, NameIndex: nameIndex, QueueLength: n.waiting,
-		Holders: s.shown(s.holdersOf(k, &n), MaxListedHolders)}
+// lockHeldResult returns the result for a request that is not granted. It lists the resource's holders without their
+// metadata and values. nameIndex is the resource's position in the request.
+func (s *reader) lockHeldResult(k resourceKey, nameIndex int) Result {
+	res := s.resource(k)
+	result := Result{Code: LockHeld, NameIndex: nameIndex, QueueLength: res.waiting,
+		Holders: s.listHolders(s.holdersOf(k, &res), MaxListedHolders)}
 	for i, h := range result.Holders {
-		result.Holders[i].Metadata, result.Holders[i].Value = nil, "" // up to 5 KB for each
+		result.Holders[i].Metadata, result.Holders[i].Value = nil, "" // up to 5 KB per holder
 		if i == 0 || h.ExpiresIn < result.RetryAfter {
 			result.RetryAfter = h.ExpiresIn
 		}
@@ -37,11 +37,12 @@ func (s *view) refusal(k nameKey, nameIndex int) Result {
 	return result
 }
 
-// blocking returns the first name that has a holder, of those that places wait for, and its index.
-func (s *view) blocking(places []place) (k nameKey, nameIndex int) {
-	for i := range places {
-		k, nameIndex = places[i].key(), i
-		if s.name(k).holders > 0 {
+// blockingResource returns the first resource that has a holder among those that the claims wait for, along with its
+// index.
+func (s *reader) blockingResource(claims []claim) (k resourceKey, nameIndex int) {
+	for i := range claims {
+		k, nameIndex = claims[i].key(), i
+		if s.resource(k).holders > 0 {
 			break
 		}
 	}
@@ -49,74 +50,74 @@ func (s *view) blocking(places []place) (k nameKey, nameIndex int) {
 }
 
 // elapsed returns the cluster time since t.
-func (s *view) elapsed(t Time) time.Duration { return s.clock.Sub(t) }
+func (s *reader) elapsed(t Time) time.Duration { return s.clock.Sub(t) }
 
-// over returns the result for a lease that is not alive. e is its end, if that is known.
-func (s *view) over(e *end) Result {
-	result := Result{Code: LeaseEnded, Reason: e.reason, Why: e.why, Token: e.token}
+// leaseEndedResult returns the result for a lease that is not alive. e describes how it ended, if that is known.
+func (s *reader) leaseEndedResult(e *leaseEnd) Result {
+	result := Result{Code: LeaseEnded, Reason: e.reason, Message: e.message, Token: e.token}
 	if e.reason != NotEnded {
 		result.EndedAgo = s.elapsed(e.at)
 	}
-	if e.reason == RoundIsDone || e.reason == RoundHasFailed {
+	if e.reason == RoundAlreadyDone || e.reason == RoundAlreadyFailed {
 		result.Code = Code(e.reason.String())
 	}
 	return result
 }
 
-func (s *view) reportLease(r *record) Result {
+func (s *reader) leaseResult(r *leaseRecord) Result {
 	return Result{Lease: r.id, Owner: r.owner, TTL: r.ttl, Remaining: max(0, r.deadline.Sub(s.clock)), Metadata: r.metadata,
-		Explicit: r.explicit, Places: s.placesOf(r)}
+		Explicit: r.explicit, Claims: s.claimsOf(r)}
 }
 
-// placesOf returns the places of a lease, without their positions in queues. A grant that ends before
-// the lease counts as waiting: the request that waits for it must claim it first.
-func (s *view) placesOf(r *record) []Place {
-	list := make([]Place, 0, r.places.len())
-	for id := range r.places.all() {
-		p := s.placeHead(id)
-		pl := Place{Space: p.space, Name: p.name, Standing: p.standing(), Token: p.token}
-		if p.until > 0 {
-			pl.Standing, pl.Token = Waiting, 0
+// claimsOf returns the claims of a lease without their queue positions. A granted claim that still has its own
+// deadline is reported as waiting, because the request that waits for it must pick it up first.
+func (s *reader) claimsOf(r *leaseRecord) []Claim {
+	list := make([]Claim, 0, r.claims.len())
+	for id := range r.claims.all() {
+		cl := s.claimHeader(id)
+		item := Claim{Space: cl.space, Name: cl.name, State: cl.state(), Token: cl.token}
+		if cl.expiresAt > 0 {
+			item.State, item.Token = Waiting, 0
 		}
-		list = append(list, pl)
+		list = append(list, item)
 	}
 	return list
 }
 
-// nodeOf returns the name of the sidecar of a session.
-func (s *view) nodeOf(id SessionID) string {
-	if live, ok := s.sessions.Get(id); ok {
-		return live.node
+// nodeOf returns the name of the node that opened a session.
+func (s *reader) nodeOf(id SessionID) string {
+	if sess, ok := s.sessions.Get(id); ok {
+		return sess.node
 	}
 	return ""
 }
 
-// takenVia returns the number of places, held or waiting, that were taken through the given
-// sidecar. It scans all places, so it is meant for the shutdown of a sidecar and not for requests.
-func (s *view) takenVia(node string) (places int) {
-	for _, p := range s.places.Scan {
-		if p.via == node && p.ended == NotEnded {
-			places++
+// countClaimsVia returns the number of holding or waiting claims that were made through the given node. It scans all
+// claims, so it is meant for node shutdown and not for serving requests.
+func (s *reader) countClaimsVia(node string) (claims int) {
+	for _, cl := range s.claims.Scan {
+		if cl.via == node && cl.endReason == NotEnded {
+			claims++
 		}
 	}
-	return places
+	return claims
 }
 
 // Index returns the log index of the last applied entry.
-func (s *view) Index() uint64 { return s.index }
+func (s *reader) Index() uint64 { return s.index }
 
 // Now returns the cluster time of the last applied entry.
-func (s *view) Now() Time { return s.clock }
+func (s *reader) Now() Time { return s.clock }
 
 // LastToken returns the last fencing token granted, or a higher minimum set by a bootstrap. The
 // next token is greater.
-func (s *view) LastToken() Token { return s.token }
+func (s *reader) LastToken() Token { return s.token }
 
-// Settings returns the group's settings, or false before the group is bootstrapped.
-func (s *view) Settings() (Settings, bool) { return s.settings, s.settings != Settings{} }
+// Settings returns the cluster's settings, or false if the cluster has not been bootstrapped.
+func (s *reader) Settings() (Settings, bool) { return s.settings, s.settings != Settings{} }
 
-// NextDeadline returns the earliest deadline of a lease or a place, or false if there is none.
-func (s *view) NextDeadline() (Time, bool) {
+// NextDeadline returns the earliest deadline of any lease or claim, or false if there is none.
+func (s *reader) NextDeadline() (Time, bool) {
 	d, ok := s.deadlines.Min()
 	return d.at, ok
 }
@@ -125,92 +126,92 @@ func (s *view) NextDeadline() (Time, bool) {
 // the oldest record of rounds. It returns false if nothing is retained. Unlike a deadline, a cleanup
 // may be late without harm, and every entry performs the cleanups that are due.
 func (s *State) NextCleanup() (at Time, ok bool) {
-	if oldest, found := s.oldRounds.Min(); found {
+	if oldest, found := s.roundExpiries.Min(); found {
 		at, ok = oldest.at, true
 	}
-	if s.recent.len() > 0 {
-		newest, _ := s.recent.at(s.recent.added)
-		if expiry := newest.at.Add(RememberEnded) + 1; !ok || expiry < at {
+	if s.tombstones.len() > 0 {
+		newest, _ := s.tombstones.at(s.tombstones.added)
+		if expiry := newest.at.Add(TombstoneTTL) + 1; !ok || expiry < at {
 			at, ok = expiry, true
 		}
 	}
 	return at, ok
 }
 
-// Answer answers a query from the current state. It is read-only.
-func (s *view) Answer(q Query) Answer {
-	answer := Answer{Index: s.index, Now: s.clock}
+// Query evaluates a query against the current state without modifying it.
+func (s *reader) Query(q Query) QueryResult {
+	out := QueryResult{Index: s.index, Now: s.clock}
 	switch q.Kind {
-	case QueryName:
-		s.answerName(q, &answer)
-	case QueryNames:
-		s.answerNames(q, &answer)
+	case QueryResource:
+		s.queryResource(q, &out)
+	case QueryList:
+		s.queryList(q, &out)
 	case QueryLease:
-		s.answerLease(q, &answer)
+		s.queryLease(q, &out)
 	case QueryHistory:
-		s.answerHistory(q, &answer)
-	case QueryVia:
-		answer.Places = s.takenVia(q.Name)
+		s.queryHistory(q, &out)
+	case QueryClaimsVia:
+		out.ClaimCount = s.countClaimsVia(q.Name)
 	case QueryBarrier:
 	default:
-		answer.Code = InvalidRequest
+		out.Code = InvalidRequest
 	}
-	return answer
+	return out
 }
 
-// AnswerAt is like Answer, but calculates durations up to now. The state's own clock is that of its
-// last entry, and on slow disks the next entry may take long.
-func (s *view) AnswerAt(q Query, now Time) Answer {
+// QueryAt is like Query, but calculates durations relative to now. The state's own clock is that of the last applied
+// entry, which can be well in the past on a slow disk.
+func (s *reader) QueryAt(q Query, now Time) QueryResult {
 	at := *s
 	at.clock = max(s.clock, now)
-	return at.Answer(q)
+	return at.Query(q)
 }
 
-func (s *view) answerName(q Query, answer *Answer) {
-	if f := cmp.Or(validSpace(q.Space), ValidName(q.Name)); f != nil {
-		answer.Code = f.Code
+func (s *reader) queryResource(q Query, out *QueryResult) {
+	if err := cmp.Or(validateSpace(q.Space), ValidateName(q.Name)); err != nil {
+		out.Code = err.Code
 		return
 	}
-	k := nameKey{q.Space, q.Name}
-	n := s.name(k)
-	info := s.info(k, &n, MaxShown, q.Values)
-	info.Queue = s.shown(s.queue.of(k), MaxShown)
-	answer.Info = &info
+	k := resourceKey{q.Space, q.Name}
+	res := s.resource(k)
+	info := s.resourceInfo(k, &res, MaxReturned, q.Values)
+	info.Queue = s.listHolders(s.queue.forResource(k), MaxReturned)
+	out.Info = &info
 	if q.Token == 0 {
 		return
 	}
-	p := s.holderWith(k, q.Token)
-	if p.id == 0 || p.ended != NotEnded {
-		answer.Code = StaleToken
+	cl := s.holderByToken(k, q.Token)
+	if cl.id == 0 || cl.endReason != NotEnded {
+		out.Code = StaleToken
 		return
 	}
-	info.Holders = []Holder{s.shownHolder(&p)}
+	info.Holders = []Holder{s.describeHolder(&cl)}
 }
 
-func (s *view) answerLease(q Query, answer *Answer) {
+func (s *reader) queryLease(q Query, out *QueryResult) {
 	r, alive := s.lease(q.Lease)
-	result := s.over(&r.end)
+	result := s.leaseEndedResult(&r.end)
 	if alive {
-		result = s.reportLease(&r)
-		for i := range result.Places {
-			if result.Places[i].Standing == Waiting {
-				p := s.placeHead(r.places.at(i))
-				result.Places[i].Position = s.position(&p)
+		result = s.leaseResult(&r)
+		for i := range result.Claims {
+			if result.Claims[i].State == Waiting {
+				cl := s.claimHeader(r.claims.at(i))
+				result.Claims[i].Position = s.position(&cl)
 			}
 		}
 	}
-	answer.Code, answer.Lease = result.Code, &result
+	out.Code, out.Lease = result.Code, &result
 }
 
-func (s *view) info(k nameKey, n *name, most int, withData bool) Info {
+func (s *reader) resourceInfo(k resourceKey, res *resource, limit int, withData bool) ResourceInfo {
 	value, written := s.valueOf(k, withData)
-	return Info{Space: k.space, Name: k.name, Index: max(n.index, written), Limit: n.strictest,
-		Holders: s.shown(s.holdersOf(k, n), most), HolderCount: n.holders, QueueLength: n.waiting, Round: s.latestRound(k),
-		Stored: value}
+	return ResourceInfo{Space: k.space, Name: k.name, Index: max(res.index, written), Limit: res.minLimit,
+		Holders: s.listHolders(s.holdersOf(k, res), limit), HolderCount: res.holders, QueueLength: res.waiting, Round: s.latestRound(k),
+		Value: value}
 }
 
-// Size returns the approximate size of a name in an answer, in bytes.
-func (in *Info) Size() int {
+// Size returns the approximate size of the resource in a query result, in bytes.
+func (in *ResourceInfo) Size() int {
 	n := 64 + len(in.Name)
 	for i := range in.Holders {
 		n += in.Holders[i].size()
@@ -218,8 +219,8 @@ func (in *Info) Size() int {
 	for i := range in.Queue {
 		n += in.Queue[i].size()
 	}
-	if in.Stored != nil {
-		n += len(in.Stored.Data)
+	if in.Value != nil {
+		n += len(in.Value.Data)
 	}
 	return n
 }
@@ -228,100 +229,100 @@ func (h *Holder) size() int {
 	return 64 + len(h.Owner) + len(h.Via) + len(h.Value) + pairsBytes(h.Metadata)
 }
 
-// shown describes the first of some places, up to most and about MaxShownBytes.
-func (s *view) shown(places iter.Seq[uint64], most int) (list []Holder) {
+// listHolders describes the given claims in order, stopping after limit claims or about MaxReturnedBytes.
+func (s *reader) listHolders(claims iter.Seq[uint64], limit int) (list []Holder) {
 	size := 0
-	for id := range places {
-		if len(list) == most || size > MaxShownBytes {
+	for id := range claims {
+		if len(list) == limit || size > MaxReturnedBytes {
 			break
 		}
-		p, _ := s.places.Get(id)
-		h := s.shownHolder(&p)
+		cl, _ := s.claims.Get(id)
+		h := s.describeHolder(&cl)
 		list, size = append(list, h), size+h.size()
 	}
 	return list
 }
 
-func (s *view) shownHolder(p *place) Holder {
-	h := Holder{Owner: p.owner, Token: p.token, Limit: p.limit, GrantedWall: p.wall, GrantIndex: p.grantIndex, Via: p.via,
-		Value: p.value, Metadata: p.metadata, Ended: p.ended}
-	if p.token == 0 {
-		h.Waiting = s.elapsed(p.queued)
+func (s *reader) describeHolder(cl *claim) Holder {
+	h := Holder{Owner: cl.owner, Token: cl.token, Limit: cl.limit, GrantedWall: cl.wall, GrantIndex: cl.grantIndex, Via: cl.via,
+		Value: cl.value, Metadata: cl.metadata, EndReason: cl.endReason}
+	if cl.token == 0 {
+		h.Waiting = s.elapsed(cl.enqueuedAt)
 		return h
 	}
-	h.Held = s.elapsed(p.granted)
-	if p.ended != NotEnded {
-		h.ExpiresIn = max(0, p.until.Sub(s.clock))
-	} else if r, ok := s.leases.Get(p.lease); ok {
-		h.ExpiresIn, h.LastRenewed = max(0, p.lastsUntil(&r).Sub(s.clock)), s.elapsed(r.renewed)
+	h.Held = s.elapsed(cl.grantedAt)
+	if cl.endReason != NotEnded {
+		h.ExpiresIn = max(0, cl.expiresAt.Sub(s.clock))
+	} else if r, ok := s.leases.Get(cl.lease); ok {
+		h.ExpiresIn, h.LastRenewed = max(0, cl.effectiveDeadline(&r).Sub(s.clock)), s.elapsed(r.renewedAt)
 	}
 	return h
 }
 
-func (s *view) answerHistory(q Query, answer *Answer) {
-	s.answerName(q, answer)
-	if answer.Code == OK {
-		n := s.name(nameKey{q.Space, q.Name})
-		for encoded := range s.past(&n).all() {
-			e, _ := encoded.event()
-			if !encoded.older() {
-				answer.History = append(answer.History, e)
+func (s *reader) queryHistory(q Query, out *QueryResult) {
+	s.queryResource(q, out)
+	if out.Code == OK {
+		res := s.resource(resourceKey{q.Space, q.Name})
+		for encoded := range s.fullHistory(&res).all() {
+			e, _ := encoded.decodeEvent()
+			if !encoded.isPinned() {
+				out.History = append(out.History, e)
 			}
-			if encoded.notable() {
-				answer.Notable = append(answer.Notable, e)
+			if encoded.isAbnormal() {
+				out.Abnormal = append(out.Abnormal, e)
 			}
 		}
-		answer.History, answer.Notable = lastEvents(answer.History), lastEvents(answer.Notable)
+		out.History, out.Abnormal = lastEvents(out.History), lastEvents(out.Abnormal)
 	}
 }
 
 func lastEvents(list []Event) []Event { return list[max(0, len(list)-HistoryLength):] }
 
-// PlaceOf returns the standing of a lease at a name, and whether the lease is alive. The Raft
-// leader uses it to answer waiting requests.
-func (s *view) PlaceOf(space Space, key string, id ID) (Standing, bool) {
+// ClaimStateOf returns the state of a lease's claim on a resource and reports whether the lease is alive. The Raft
+// leader uses it to respond to waiting requests.
+func (s *reader) ClaimStateOf(space Space, key string, id ID) (ClaimState, bool) {
 	r, ok := s.leases.Get(id)
 	if !ok {
 		return Absent, false
 	}
-	p, ok := s.placeAt(&r, nameKey{space, key})
+	cl, ok := s.findClaim(&r, resourceKey{space, key})
 	if !ok {
 		return Absent, true
 	}
-	return p.standing(), true
+	return cl.state(), true
 }
 
-// IndexOf returns the log index of the last change of a name's holders, queue or value. It returns
-// 0 if the name was never used or has been forgotten. Without a name, it returns the index of the last
-// change of any lock that has a value.
-func (s *view) IndexOf(space Space, key string) uint64 {
+// IndexOf returns the log index of the last change to a resource's holders, queue or value, or 0 if the resource was
+// never used or has been evicted. If key is empty, it returns the index of the last change to any lock that has a
+// value.
+func (s *reader) IndexOf(space Space, key string) uint64 {
 	if key == "" {
-		return max(1, s.valued)
+		return max(1, s.valuesIndex)
 	}
-	_, written := s.valueOf(nameKey{space, key}, false)
-	return max(s.tables.name(nameKey{space, key}).index, written)
+	_, written := s.valueOf(resourceKey{space, key}, false)
+	return max(s.tables.resource(resourceKey{space, key}).index, written)
 }
 
-// LastChange returns the log index of the last change of what the answer shows. It returns false if nobody
-// can wait for a change of that.
-func (a *Answer) LastChange() (uint64, bool) {
-	if a.Info != nil {
-		return a.Info.Index, true
+// LastChange returns the log index of the last change to the data in the result. It returns false if that data does
+// not support blocking queries.
+func (r *QueryResult) LastChange() (uint64, bool) {
+	if r.Info != nil {
+		return r.Info.Index, true
 	}
-	return a.Valued, a.Valued != 0
+	return r.ValuesIndex, r.ValuesIndex != 0
 }
 
 // QueryKind is the type of a query.
 type QueryKind uint8
 
-// The kinds of queries. Sidecars send their numbers, so they never change and are never reused.
+// The query kinds. Their numeric values are sent between nodes, so they must never be changed or reused.
 const (
-	QueryName    QueryKind = 1 // one name: Info
-	QueryNames   QueryKind = 2 // names by prefix, sorted: Infos and Next
-	QueryLease   QueryKind = 3 // one lease: Lease
-	QueryHistory QueryKind = 4 // history of one name: Info, History and Notable
-	QueryVia     QueryKind = 5 // the places taken through the sidecar Name: Places
-	QueryBarrier QueryKind = 6 // only Index and Now; as a linearizable read it confirms the leader
+	QueryResource  QueryKind = 1 // one resource: Info
+	QueryList      QueryKind = 2 // resources by name prefix, sorted: Infos and Next
+	QueryLease     QueryKind = 3 // one lease: Lease
+	QueryHistory   QueryKind = 4 // history of one resource: Info, History and Abnormal
+	QueryClaimsVia QueryKind = 5 // claims made through the node Name: ClaimCount
+	QueryBarrier   QueryKind = 6 // only Index and Now; as a linearizable read it confirms the leader
 )
 
 // Query is a read-only request to the state. It needs no log entry.
@@ -330,32 +331,32 @@ type Query struct {
 	Space Space
 	Name  string
 	Lease ID
-	// QueryName: if not 0, Info.Holders has only the current holder with this token. Answer.Code is
-	// StaleToken if there is none.
+	// Token applies to QueryResource. If it is not 0, Info.Holders contains only the current holder with this token,
+	// and QueryResult.Code is StaleToken if there is no such holder.
 	Token  Token
-	Prefix string // QueryNames
-	After  string // QueryNames: only names greater than this one
-	Limit  int    // QueryNames: 1 to MaxListLimit
-	InUse  bool   // QueryNames: omit free names that are remembered for their history
-	Rounds bool   // QueryNames: only locks with rounds
-	Values bool   // the data of values too; QueryNames: only locks with values
-	// Tagged applies to QueryNames with Values. It adds the locks that have no value but a tagged holder,
-	// which is one that set [Command.Value] when it acquired the lock.
+	Prefix string // QueryList
+	After  string // QueryList: only names greater than this one
+	Limit  int    // QueryList: 1 to MaxListLimit
+	InUse  bool   // QueryList: omit idle resources that are retained for their history
+	Rounds bool   // QueryList: only locks with rounds
+	Values bool   // include the data of values; QueryList: only locks with values
+	// Tagged applies to QueryList with Values. It also includes locks that have no value but have a tagged holder,
+	// that is, one that set [Command.Value] when it acquired the lock.
 	Tagged bool
 }
 
-// Answer is the answer to a Query, valid at Index.
-type Answer struct {
+// QueryResult is the result of a Query as of log index Index.
+type QueryResult struct {
 	Code  Code
 	Index uint64 // index of the last log entry included
 	Now   Time   // cluster time from which its durations are calculated
-	Info  *Info
-	Infos []Info
+	Info  *ResourceInfo
+	Infos []ResourceInfo
 	Next  string  // last name of this page, if there are more pages
 	Lease *Result // QueryLease: the lease, or how it ended
 
-	History []Event // QueryHistory: the last HistoryLength events, oldest first
-	Notable []Event // QueryHistory: the last events other than plain grants and releases
-	Places  int     // QueryVia: held, or waiting
-	Valued  uint64  // QueryNames with Values: log index of the last change of any lock with a value
+	History     []Event // QueryHistory: the last HistoryLength events, oldest first
+	Abnormal    []Event // QueryHistory: the last events other than ordinary grants and releases
+	ClaimCount  int     // QueryClaimsVia: number of holding or waiting claims
+	ValuesIndex uint64  // QueryList with Values: log index of the last change to any lock with a value
 }

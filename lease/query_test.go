@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-func TestNameIsDescribedWithHoldersAndQueue(t *testing.T) {
-	r := newRig(t)
-	free := r.s.Answer(Query{Kind: QueryName, Space: Locks, Name: "db"})
+func TestQueryResource_ReturnsHoldersAndQueue(t *testing.T) {
+	r := newFixture(t)
+	free := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db"})
 	if free.Code != OK || len(free.Info.Holders) != 0 || free.Info.Index != 0 {
-		t.Fatalf("%+v", free.Info) // a name nobody uses is free, not unknown
+		t.Fatalf("%+v", free.Info) // an unused resource is free, not unknown
 	}
 	grant := r.do(acquire("db", "a", limit(2), metadata(Pair{"k", "v"})))
 	r.do(acquire("db", "b", shared))
-	r.later(2 * time.Second)
+	r.advance(2 * time.Second)
 	r.do(acquire("db", "c", wait))
-	r.later(time.Second)
+	r.advance(time.Second)
 	r.do(renew("db", "a"))
-	got := r.s.Answer(Query{Kind: QueryName, Space: Locks, Name: "db", Token: grant.Token})
+	got := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db", Token: grant.Token})
 	in := got.Info
 	if got.Code != OK || len(in.Holders) != 1 || in.Limit != 2 || in.HolderCount != 2 || in.QueueLength != 1 || in.Index != 5 {
 		t.Fatalf("%+v", in)
@@ -32,13 +32,13 @@ func TestNameIsDescribedWithHoldersAndQueue(t *testing.T) {
 	if w := in.Queue[0]; w.Owner != "c" || w.Waiting != time.Second || w.Limit != 1 || w.Via != "n1" {
 		t.Fatalf("%+v", w)
 	}
-	if r.s.Answer(Query{Kind: QueryName, Space: Locks, Name: "db", Token: grant.Token + 9}).Code != StaleToken {
+	if r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db", Token: grant.Token + 9}).Code != StaleToken {
 		t.Fatal("a token of nobody is current")
 	}
 }
 
-func TestNamesAreListedInOrderAndInPages(t *testing.T) {
-	r := newRig(t)
+func TestQueryList_IsSortedAndPaginated(t *testing.T) {
+	r := newFixture(t)
 	for _, n := range []string{"web:2", "a", "web:1", "z", "web:3", "web"} {
 		r.do(acquire(n, strings.ReplaceAll(n, ":", "-")))
 	}
@@ -56,7 +56,7 @@ func TestNamesAreListedInOrderAndInPages(t *testing.T) {
 		{"web:", "z", 10, "", ""},
 		{"nothing", "", 10, "", ""},
 	} {
-		got := r.s.Answer(Query{Kind: QueryNames, Space: Locks, Prefix: c.prefix, After: c.after, Limit: c.limit})
+		got := r.s.Query(Query{Kind: QueryList, Space: Locks, Prefix: c.prefix, After: c.after, Limit: c.limit})
 		var names []string
 		for _, in := range got.Infos {
 			names = append(names, in.Name)
@@ -67,8 +67,8 @@ func TestNamesAreListedInOrderAndInPages(t *testing.T) {
 	}
 }
 
-func TestNamesInUse_ManyAreFree_PagesAreFull(t *testing.T) {
-	r := newRig(t)
+func TestQueryList_InUseWithManyIdle_PagesAreFull(t *testing.T) {
+	r := newFixture(t)
 	for _, n := range []string{"a", "b", "c", "d", "e", "f"} {
 		r.do(acquire(n, "l-"+n))
 	}
@@ -77,7 +77,7 @@ func TestNamesInUse_ManyAreFree_PagesAreFull(t *testing.T) {
 		r.do(release(n, "l-"+n))
 	}
 	list := func(after string, inUse bool) (names, next string) {
-		got := r.s.Answer(Query{Kind: QueryNames, Space: Locks, After: after, Limit: 2, InUse: inUse})
+		got := r.s.Query(Query{Kind: QueryList, Space: Locks, After: after, Limit: 2, InUse: inUse})
 		for _, in := range got.Infos {
 			names += in.Name
 		}
@@ -94,57 +94,57 @@ func TestNamesInUse_ManyAreFree_PagesAreFull(t *testing.T) {
 	}
 }
 
-func TestImpossibleQuestionsAreRefused(t *testing.T) {
+func TestQuery_Invalid_IsRejected(t *testing.T) {
 	s := New()
-	for _, q := range []Query{{}, {Kind: QueryName}, {Kind: QueryName, Space: Locks}, {Kind: QueryNames, Space: Locks},
-		{Kind: QueryNames, Limit: 5}, {Kind: QueryNames, Space: Locks, Limit: MaxListLimit + 1}, {Kind: QueryLease}, {Kind: 77}} {
-		if s.Answer(q).Code == OK {
+	for _, q := range []Query{{}, {Kind: QueryResource}, {Kind: QueryResource, Space: Locks}, {Kind: QueryList, Space: Locks},
+		{Kind: QueryList, Limit: 5}, {Kind: QueryList, Space: Locks, Limit: MaxListLimit + 1}, {Kind: QueryLease}, {Kind: 77}} {
+		if s.Query(q).Code == OK {
 			t.Errorf("%+v is answered", q)
 		}
 	}
 }
 
-func TestAnswerAt_NoEntryForLong_TimeHasPassed(t *testing.T) {
-	r := newRig(t)
+func TestQueryAt_NoRecentEntry_UsesGivenTime(t *testing.T) {
+	r := newFixture(t)
 	ttl := r.do(campaign("boss", "a")).TTL
-	q := Query{Kind: QueryName, Space: Elections, Name: "boss"}
+	q := Query{Kind: QueryResource, Space: Elections, Name: "boss"}
 	for pause, want := range map[time.Duration]time.Duration{
 		-time.Second: ttl, 0: ttl, time.Second: ttl - time.Second, 2 * ttl: 0,
 	} {
-		if got := r.s.AnswerAt(q, r.now.Add(pause)).Info.Holders[0].ExpiresIn; got != want {
+		if got := r.s.QueryAt(q, r.now.Add(pause)).Info.Holders[0].ExpiresIn; got != want {
 			t.Errorf("%s after the last entry the lease expires in %s, want %s", pause, got, want)
 		}
 	}
 }
 
-func TestPlaceOfTellsWhereALeaseStands(t *testing.T) {
-	r := newRig(t)
+func TestClaimStateOf_ReportsEachState(t *testing.T) {
+	r := newFixture(t)
 	r.do(acquire("db", "a"))
 	r.do(acquire("db", "b", wait))
 	for _, c := range []struct {
 		name, lease string
-		want        Standing
+		want        ClaimState
 		alive       bool
 	}{{"db", "a", Holding, true}, {"db", "b", Waiting, true}, {"web", "b", Absent, true}, {"db", "c", Absent, false}} {
-		if got, alive := r.s.PlaceOf(Locks, c.name, id(c.lease)); got != c.want || alive != c.alive {
+		if got, alive := r.s.ClaimStateOf(Locks, c.name, id(c.lease)); got != c.want || alive != c.alive {
 			t.Errorf("%s at %s: %v, alive %v", c.lease, c.name, got, alive)
 		}
 	}
 }
 
-func TestLeaseIsDescribedWithItsPlaces(t *testing.T) {
-	r := newRig(t)
+func TestQueryLease_ReturnsClaims(t *testing.T) {
+	r := newFixture(t)
 	r.do(create("s", metadata(Pair{"pod", "x"})))
 	r.do(acquire("db", "s"))
-	got := r.s.Answer(Query{Kind: QueryLease, Lease: id("s")})
-	if got.Code != OK || !got.Lease.Explicit || got.Lease.Metadata[0].Value != "x" || len(got.Lease.Places) != 1 ||
-		got.Lease.Places[0].Token == 0 {
+	got := r.s.Query(Query{Kind: QueryLease, Lease: id("s")})
+	if got.Code != OK || !got.Lease.Explicit || got.Lease.Metadata[0].Value != "x" || len(got.Lease.Claims) != 1 ||
+		got.Lease.Claims[0].Token == 0 {
 		t.Fatalf("%+v", got.Lease)
 	}
 }
 
-func TestName_LargeMetadata_BoundsTheAnswer(t *testing.T) {
-	r := newRig(t)
+func TestQueryResource_LargeMetadata_BoundsResultSize(t *testing.T) {
+	r := newFixture(t)
 	big := Pair{"k", strings.Repeat("v", MaxMetadataBytes-1)}
 	const candidates = 1000
 	for i := range candidates {
@@ -152,22 +152,22 @@ func TestName_LargeMetadata_BoundsTheAnswer(t *testing.T) {
 		c.Space = Elections
 		r.do(c)
 	}
-	in := r.s.Answer(Query{Kind: QueryName, Space: Elections, Name: "boss"}).Info
+	in := r.s.Query(Query{Kind: QueryResource, Space: Elections, Name: "boss"}).Info
 	size := in.Size()
-	if in.QueueLength != candidates-1 || len(in.Queue) == 0 || size > 2*(MaxShownBytes+2*MaxMetadataBytes) {
+	if in.QueueLength != candidates-1 || len(in.Queue) == 0 || size > 2*(MaxReturnedBytes+2*MaxMetadataBytes) {
 		t.Errorf("%d of %d waiters are shown, with %d bytes", len(in.Queue), in.QueueLength, size)
 	}
 }
 
-func TestPlacesAreCountedByTheSidecarThatTookThem(t *testing.T) {
-	r := newRig(t)
+func TestQueryClaimsVia_CountsClaimsPerNode(t *testing.T) {
+	r := newFixture(t)
 	other := r.openSession("n2")
 	r.do(acquire("db", "a"))
 	r.do(acquire("db", "b", wait))
 	r.do(acquire("web", "c", from(other)))
 	want := func(node string, places int) {
 		t.Helper()
-		if got := r.s.Answer(Query{Kind: QueryVia, Name: node}).Places; got != places {
+		if got := r.s.Query(Query{Kind: QueryClaimsVia, Name: node}).ClaimCount; got != places {
 			t.Errorf("%s: %d places, want %d", node, got, places)
 		}
 	}

@@ -7,59 +7,58 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// placeSet is an ordered set of places of all names. It is derived from the places. The serial numbers
-// of places increase, so the places of each name are in the order of arrival.
-type placeSet struct{ *btree.BTreeG[namedPlace] }
+// claimSet is an ordered set of claims across all resources, derived from the claims table. Serial numbers increase,
+// so each resource's claims are in order of arrival.
+type claimSet struct{ *btree.BTreeG[claimRef] }
 
-type namedPlace struct {
-	nameKey
-	place uint64
+type claimRef struct {
+	resourceKey
+	claim uint64
 }
 
-func namedPlaceLess(a, b namedPlace) bool {
-	if a.nameKey != b.nameKey {
-		return a.nameKey.less(b.nameKey)
+func claimRefLess(a, b claimRef) bool {
+	if a.resourceKey != b.resourceKey {
+		return a.resourceKey.less(b.resourceKey)
 	}
-	return a.place < b.place
+	return a.claim < b.claim
 }
 
-func newPlaceSet() placeSet {
-	return placeSet{btree.NewBTreeGOptions(namedPlaceLess, btree.Options{NoLocks: true})}
+func newClaimSet() claimSet {
+	return claimSet{btree.NewBTreeGOptions(claimRefLess, btree.Options{NoLocks: true})}
 }
 
-// of returns the places of a name, in the order of arrival.
-func (s placeSet) of(k nameKey) iter.Seq[uint64] {
+// forResource iterates over the claims of a resource in order of arrival.
+func (s claimSet) forResource(k resourceKey) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		s.Ascend(namedPlace{k, 0}, func(p namedPlace) bool { return p.nameKey == k && yield(p.place) })
+		s.Ascend(claimRef{k, 0}, func(ref claimRef) bool { return ref.resourceKey == k && yield(ref.claim) })
 	}
 }
 
-// first returns the first place of a name, or 0 if there is none.
-func (s placeSet) first(k nameKey) uint64 {
-	for id := range s.of(k) {
+// first returns the first claim of a resource, or 0 if there is none.
+func (s claimSet) first(k resourceKey) uint64 {
+	for id := range s.forResource(k) {
 		return id
 	}
 	return 0
 }
 
-// rank returns the number of places before p, of all names.
-func (s placeSet) rank(p namedPlace) int {
+// rank returns the number of claims that precede ref, across all resources.
+func (s claimSet) rank(ref claimRef) int {
 	return sort.Search(s.Len(), func(i int) bool {
 		at, _ := s.GetAt(i)
-		return !s.Less(at, p)
+		return !s.Less(at, ref)
 	})
 }
 
-// nextWaiter returns the first place in the queue of a name.
-func (t *tables) nextWaiter(k nameKey) place {
-	p, _ := t.places.Get(t.queue.first(k))
-	return p
+// nextWaiter returns the claim at the head of a resource's queue, or the zero value.
+func (t *tables) nextWaiter(k resourceKey) claim {
+	cl, _ := t.claims.Get(t.queue.first(k))
+	return cl
 }
 
-// position returns the position of a waiter in the queue of its name, starting at 1. It takes a few
-// microseconds, so a request for several locks shows only the position of its first place: a sidecar
-// renews up to [MaxKeepAlive] of them at once.
-func (t *tables) position(p *place) int {
-	k := p.key()
-	return t.queue.rank(namedPlace{k, p.id}) - t.queue.rank(namedPlace{k, 0}) + 1
+// position returns a waiter's 1-based position in its queue. This takes a few microseconds and a sidecar renews up to
+// [MaxKeepAlive] waiters in one command, so a multi-lock request reports only the position of its first claim.
+func (t *tables) position(cl *claim) int {
+	k := cl.key()
+	return t.queue.rank(claimRef{k, cl.id}) - t.queue.rank(claimRef{k, 0}) + 1
 }

@@ -2,18 +2,19 @@ package lease
 
 import "encoding/binary"
 
-// A round is one run of a regular job, such as that of tonight. A request gives its name, which is only
-// compared with others. The lock is granted for a round until that is done, or has failed as often as
-// the request allows. The entry that grants the lock decides this, so there is no gap.
+// A round is one occurrence of a recurring job, such as tonight's backup. A request identifies its round by a name,
+// which is only compared for equality. The lock is granted for a round until the round is done or has failed as many
+// times as the request allows. The same log entry that grants the lock makes this decision, so there is no race
+// between the check and the grant.
 //
-// The place of a holder has the round that runs. Only the end of the grant adds it to the table of
-// rounds. So a run does not count if no caller was told of the grant.
+// The running round is stored in the holder's claim and is added to the round history only when the grant ends. A run
+// therefore does not count if no caller was notified of the grant.
 
-// RoundRequest is the round for which a request wants a lock.
+// RoundRequest identifies the round for which a lock is requested.
 type RoundRequest struct {
-	Name string
-	Runs uint32 // how often the round may run until it is done; 0 means 1
-	Next int64  // when the next round is due, in Unix microseconds; for display only
+	Name    string
+	MaxRuns uint32 // maximum number of runs of the round; 0 means 1
+	NextDue int64  // when the next round is due, in Unix microseconds; for display only
 }
 
 func (q *RoundRequest) name() string {
@@ -23,38 +24,38 @@ func (q *RoundRequest) name() string {
 	return q.Name
 }
 
-// Outcome says how a round went.
-type Outcome uint8
+// RoundState is the state of a round: running, or the outcome of its last run.
+type RoundState uint8
 
-// The outcomes. Their numbers are in snapshots, so they never change.
+// The round states. Their numeric values appear in snapshots and must never change.
 const (
-	Running Outcome = 0
-	Done    Outcome = 1 // released with the exit code 0
-	Failed  Outcome = 2 // released with another exit code
-	Lost    Outcome = 3 // the grant ended in another way
+	Running RoundState = 0
+	Done    RoundState = 1 // released with exit code 0
+	Failed  RoundState = 2 // released with a nonzero exit code
+	Lost    RoundState = 3 // the grant ended without an exit code
 )
 
-func (o Outcome) String() string { return [...]string{"running", "done", "failed", "lost"}[o&3] }
+func (o RoundState) String() string { return [...]string{"running", "done", "failed", "lost"}[o&3] }
 
 // Round describes a round of a lock.
 type Round struct {
 	RoundRequest
-	Outcome Outcome
-	Exit    uint8 // exit code of the last run, if that is known
-	Run     int   // number of the last run, from 1
-	Owner   string
-	Via     string // the sidecar that the last run came through
-	Began   int64  // the last run, in Unix microseconds
-	Ended   int64
-	Before  string // owner of the run before the last one, which did not succeed
+	State         RoundState
+	ExitCode      uint8 // exit code of the last run, if known
+	Run           int   // 1-based number of the last run
+	Owner         string
+	Via           string // the node through which the last run was requested
+	StartedAt     int64  // start of the last run, in Unix microseconds
+	EndedAt       int64
+	PreviousOwner string // owner of the preceding run, which did not succeed
 }
 
-// rounds are the rounds of a lock that are remembered.
-type rounds struct {
-	latest  Round   // that has ended
-	earlier numbers // hashes of the rounds before, the oldest first. The last two bits are the outcome
-	until   Time    // when all are forgotten
-	account string  // API key with a quota whose request was the first one; "": none
+// roundHistory holds the retained rounds of a lock.
+type roundHistory struct {
+	latest    Round      // the most recent round to have finished a run
+	earlier   uint64List // hashes of earlier rounds, oldest first; the low two bits hold the state
+	expiresAt Time       // when the history is evicted
+	keyName   string     // API key of the first request if it has a quota, or ""
 }
 
 func hashRound(name string) uint64 {
@@ -62,147 +63,148 @@ func hashRound(name string) uint64 {
 	return binary.BigEndian.Uint64(sum[:]) &^ 3
 }
 
-// outcome returns how a round went that a request wants. It returns Running if the round may run.
-func (r *rounds) outcome(wanted *RoundRequest) Outcome {
-	if r.latest.Name == wanted.Name {
-		if r.latest.Outcome == Done || r.latest.Run >= int(max(1, wanted.Runs)) {
-			return r.latest.Outcome
+// stateOf returns the final state of the requested round, or Running if the round may still run.
+func (r *roundHistory) stateOf(req *RoundRequest) RoundState {
+	if r.latest.Name == req.Name {
+		if r.latest.State == Done || r.latest.Run >= int(max(1, req.MaxRuns)) {
+			return r.latest.State
 		}
 		return Running
 	}
-	hash := hashRound(wanted.Name)
+	hash := hashRound(req.Name)
 	for before := range r.earlier.all() {
 		if before&^3 == hash {
-			return Outcome(before & 3)
+			return RoundState(before & 3)
 		}
 	}
 	return Running
 }
 
-// roundOver returns why a request leaves the queue of a lock, or may not enter it. It returns NotEnded if
-// the round of the request may run, or runs now.
-func (s *view) roundOver(lock string, wanted *RoundRequest) EndReason {
-	if wanted == nil {
+// roundEndReason returns the reason why a request must leave, or may not enter, the queue of a lock. It returns
+// NotEnded if the requested round may run or is running now.
+func (s *reader) roundEndReason(lock string, req *RoundRequest) EndReason {
+	if req == nil {
 		return NotEnded
 	}
-	known, _ := s.rounds.Get(lock)
-	outcome := known.outcome(wanted)
+	hist, _ := s.rounds.Get(lock)
+	state := hist.stateOf(req)
 	switch {
-	case outcome == Running, s.holderOf(lock).round.name() == wanted.Name:
+	case state == Running, s.holderOf(lock).round.name() == req.Name:
 		return NotEnded
-	case outcome == Done:
-		return RoundIsDone
+	case state == Done:
+		return RoundAlreadyDone
 	}
-	return RoundHasFailed
+	return RoundAlreadyFailed
 }
 
-func (s *view) holderOf(lock string) place {
-	p, _ := s.places.Get(s.name(nameKey{Locks, lock}).holder)
-	return p
+func (s *reader) holderOf(lock string) claim {
+	cl, _ := s.claims.Get(s.resource(resourceKey{Locks, lock}).firstHolder)
+	return cl
 }
 
-// latestRound returns the round that runs under a lock, or else the last one; nil if there is none.
-func (s *view) latestRound(k nameKey) *Round {
-	known, found := s.rounds.Get(k.name)
+// latestRound returns the round that is running under a lock, or else the last one. It returns nil if there is
+// neither.
+func (s *reader) latestRound(k resourceKey) *Round {
+	hist, found := s.rounds.Get(k.name)
 	if !found || k.space != Locks {
 		return nil
 	}
-	if p := s.holderOf(k.name); p.round != nil {
-		return known.next(&p)
+	if cl := s.holderOf(k.name); cl.round != nil {
+		return hist.currentRun(&cl)
 	}
-	if known.latest.Name == "" {
+	if hist.latest.Name == "" {
 		return nil
 	}
-	return &known.latest
+	return &hist.latest
 }
 
-// next returns the round that runs under the grant of p.
-func (r *rounds) next(p *place) *Round {
-	next := Round{RoundRequest: *p.round, Run: 1, Owner: p.owner, Via: p.via, Began: p.wall}
+// currentRun returns the round that is running under the grant of cl.
+func (r *roundHistory) currentRun(cl *claim) *Round {
+	next := Round{RoundRequest: *cl.round, Run: 1, Owner: cl.owner, Via: cl.via, StartedAt: cl.wall}
 	if r.latest.Name == next.Name {
-		next.Run, next.Before = r.latest.Run+1, r.latest.Owner
+		next.Run, next.PreviousOwner = r.latest.Run+1, r.latest.Owner
 	}
 	return &next
 }
 
-// endRound records how the round of a place went, if somebody may have worked. The caller stores the
-// place. exit is the exit code of the job; nil if that is not known.
-func (s *records) endRound(p *place, exit *uint8) {
-	if p.token == 0 || exit == nil && !p.heard() {
-		p.round = nil
+// endRound records the outcome of a claim's round, unless the job cannot have started. exit is the job's exit code,
+// or nil if it is unknown. The caller must store the claim.
+func (s *writer) endRound(cl *claim, exit *uint8) {
+	if cl.token == 0 || exit == nil && !cl.anyNotified() {
+		cl.round = nil
 	}
-	if p.round == nil {
+	if cl.round == nil {
 		return
 	}
-	known, _ := s.rounds.Get(p.name)
-	last := known.next(p)
-	p.round = nil
-	switch last.Ended = s.wall; {
+	hist, _ := s.rounds.Get(cl.name)
+	last := hist.currentRun(cl)
+	cl.round = nil
+	switch last.EndedAt = s.wall; {
 	case exit == nil:
-		last.Outcome = Lost
+		last.State = Lost
 	case *exit == 0:
-		last.Outcome = Done
+		last.State = Done
 	default:
-		last.Outcome, last.Exit = Failed, *exit
+		last.State, last.ExitCode = Failed, *exit
 	}
-	if before := &known.latest; before.Name != "" && before.Name != last.Name {
-		if known.earlier.len() == RememberRounds-1 {
-			known.earlier = known.earlier[numberBytes:]
+	if prev := &hist.latest; prev.Name != "" && prev.Name != last.Name {
+		if hist.earlier.len() == MaxRetainedRounds-1 {
+			hist.earlier = hist.earlier[uint64Size:]
 		}
-		known.earlier = known.earlier.with(hashRound(before.Name) | uint64(before.Outcome))
+		hist.earlier = hist.earlier.with(hashRound(prev.Name) | uint64(prev.State))
 	}
-	known.latest = *last
-	s.keepRounds(p.name, known)
+	hist.latest = *last
+	s.storeRounds(cl.name, hist)
 }
 
-// keepRounds stores the rounds of a lock, to be forgotten [RememberRound] from now.
-func (s *records) keepRounds(lock string, r rounds) {
+// storeRounds stores a lock's round history and schedules its eviction for [RoundHistoryTTL] from now.
+func (s *writer) storeRounds(lock string, r roundHistory) {
 	if _, known := s.rounds.rows.Get(lock); !known {
-		s.used.bytes += roundsBytes
-		s.roundsOf.add(r.account, +1)
+		s.used.bytes += roundHistoryBytes
+		s.roundsByKey.add(r.keyName, +1)
 	}
-	s.oldRounds.Delete(deadline{at: r.until, lease: ID(lock)})
-	r.until = s.clock.Add(RememberRound)
-	s.oldRounds.Set(deadline{at: r.until, lease: ID(lock)})
+	s.roundExpiries.Delete(deadline{at: r.expiresAt, lease: ID(lock)})
+	r.expiresAt = s.clock.Add(RoundHistoryTTL)
+	s.roundExpiries.Set(deadline{at: r.expiresAt, lease: ID(lock)})
 	s.rounds.Set(lock, r)
 }
 
-func (s *records) forgetRounds() {
-	for oldest, ok := s.oldRounds.Min(); ok && oldest.at <= s.clock; oldest, ok = s.oldRounds.Min() {
-		s.oldRounds.Delete(oldest)
+func (s *writer) evictRounds() {
+	for oldest, ok := s.roundExpiries.Min(); ok && oldest.at <= s.clock; oldest, ok = s.roundExpiries.Min() {
+		s.roundExpiries.Delete(oldest)
 		lock := string(oldest.lease)
-		known := s.rounds.value(lock, s.rounds.Delete(lock))
-		s.used.bytes -= roundsBytes
-		s.roundsOf.add(known.account, -1)
+		hist := s.rounds.decodeRow(lock, s.rounds.Delete(lock))
+		s.used.bytes -= roundHistoryBytes
+		s.roundsByKey.add(hist.keyName, -1)
 	}
 }
 
-// mayRun refuses a request whose round is over. It also refuses the first round of a lock if the rounds
-// of too many locks are remembered. An API key with a quota may use as much room as is left for all others,
-// as in full. Other requests are never refused for lack of that room.
-func (s *commands) mayRun(c *Command) (grows uint64, refused Result) {
-	if over := s.roundOver(c.Name, c.Round); over != NotEnded {
-		return 0, Result{Code: Code(over.String())}
+// checkRoundAdmission rejects a request whose round may no longer run. It also rejects the first round of a lock if
+// too many locks already have a round history. As in checkQuota, an API key with a quota may use no more slots than
+// remain free. Requests that need no new history are never rejected by these limits.
+func (s *applier) checkRoundAdmission(c *Command) (extraBytes uint64, rejected Result) {
+	if reason := s.roundEndReason(c.Name, c.Round); reason != NotEnded {
+		return 0, Result{Code: Code(reason.String())}
 	}
 	if _, known := s.rounds.rows.Get(c.Name); c.Round == nil || known {
 		return 0, Result{}
 	}
-	most, all := s.settings.MaxBytes/2/roundsBytes, uint64(s.rounds.Len())
+	limit, used := s.settings.MaxBytes/2/roundHistoryBytes, uint64(s.rounds.Len())
 	switch {
-	case all >= most:
-		return 0, Result{Code: TooManyLeases, Detail: DetailRounds, Max: most}
-	case uint64(s.roundsOf[c.Account]) >= most-all:
-		return 0, Result{Code: QuotaExceeded, Detail: DetailRoundsOfKey}
+	case used >= limit:
+		return 0, Result{Code: TooManyLeases, Detail: DetailMaxRounds, Max: limit}
+	case uint64(s.roundsByKey[c.KeyName]) >= limit-used:
+		return 0, Result{Code: QuotaExceeded, Detail: DetailKeyRounds}
 	}
-	return roundsBytes, Result{}
+	return roundHistoryBytes, Result{}
 }
 
-func (c *Command) checkRound() *Fault {
+func (c *Command) checkRound() *ValidationError {
 	switch {
 	case c.Round == nil:
 		return nil
-	case c.Space != Locks || c.Limit != 1 || len(c.More) > 0 || c.Round.Runs > MaxRuns:
-		return &Fault{Code: InvalidRound, Param: "round"}
+	case c.Space != Locks || c.Limit != 1 || len(c.ExtraNames) > 0 || c.Round.MaxRuns > MaxRuns:
+		return &ValidationError{Code: InvalidRound, Param: "round"}
 	}
 	return roundRule.check(c.Round.Name, wellFormed)
 }

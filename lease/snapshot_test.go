@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// populate makes a state with something of every kind in it.
-func populate(r *rig) {
+// populate fills the state with every kind of data.
+func populate(r *fixture) {
 	r.t.Helper()
 	r.do(create("s", metadata(Pair{"pod", "x"})))
 	old := r.do(acquire("db", "s")).Token
 	r.do(acquire("db", "b", wait, attempt(1)))
-	r.do(force("db", old))
+	r.do(forceRelease("db", old))
 	for i, name := range []string{"mon", "tue", "wed"} {
 		r.do(acquire("job", name, round(name)))
 		r.do(release("job", name, exit(uint8(i))))
@@ -31,25 +31,25 @@ func populate(r *rig) {
 	r.do(campaign("sched", "a", value("a:80")))
 	r.do(campaign("sched", "c", value("c:80")))
 	gone := r.do(acquire("gone", "gone")).Token
-	r.do(force("gone", gone, because("stuck")))
-	r.do(acquire("left", "pair", more("right")))
-	r.do(acquire("further", "pair2", more("right"), wait))
+	r.do(forceRelease("gone", gone, withMessage("stuck")))
+	r.do(acquire("left", "pair", extraNames("right")))
+	r.do(acquire("further", "pair2", extraNames("right"), wait))
 	r.do(acquire("free", "f"))
 	r.do(release("free", "f"))
-	for i := range recentEvents { // enough for an archive
+	for i := range maxInlineEvents { // enough for an archive
 		l := fmt.Sprint("often", i)
 		r.do(acquire("often", l))
 		r.do(release("often", l))
 	}
 	r.do(acquire("lost", "l", ttl(time.Second)))
-	r.do(disconnect("lost", "nobody", 3, cancelling(r.seq+100)))
-	r.pass(2 * time.Second)
+	r.do(disconnect("lost", "nobody", 3, canceling(r.seq+100)))
+	r.tick(2 * time.Second)
 }
 
-// TestRestoredStateGoesOnLikeTheOriginal is property P18: replay of the log is snapshot and the
-// rest.
-func TestRestoredStateGoesOnLikeTheOriginal(t *testing.T) {
-	r := newRig(t)
+// This test checks property P18: restoring a snapshot and applying the rest of the log is equivalent to replaying the
+// whole log.
+func TestRestore_BehavesLikeOriginalState(t *testing.T) {
+	r := newFixture(t)
 	populate(r)
 	original := r.s
 	r.restore()
@@ -57,9 +57,9 @@ func TestRestoredStateGoesOnLikeTheOriginal(t *testing.T) {
 		t.Fatalf("counts %+v, were %+v", r.s.Counts(), original.Counts())
 	}
 	for step := range 30 {
-		r.later(3 * time.Second)
+		r.advance(3 * time.Second)
 		n := fmt.Sprint("new", step)
-		c := r.number(acquire("db", n, wait))
+		c := r.assignID(acquire("db", n, wait))
 		results := r.apply(c)
 		want, _ := original.Apply(r.index, r.term, Entry{Term: r.term, Now: r.now, Wall: r.wall, Commands: []Command{c}})
 		if fmt.Sprint(results) != fmt.Sprint(want) || original.Digest() != r.s.Digest() {
@@ -68,9 +68,9 @@ func TestRestoredStateGoesOnLikeTheOriginal(t *testing.T) {
 	}
 }
 
-// TestSnapshotDoesNotSeeLaterChanges: it may be written at any later time, from another goroutine.
-func TestSnapshotDoesNotSeeLaterChanges(t *testing.T) {
-	r := newRig(t)
+// A snapshot may be written at any later time, from another goroutine.
+func TestSnapshot_IsIsolatedFromLaterChanges(t *testing.T) {
+	r := newFixture(t)
 	populate(r)
 	snap := r.s.Snapshot()
 	before := snapshotBytes(t, snap)
@@ -87,7 +87,7 @@ func TestSnapshotDoesNotSeeLaterChanges(t *testing.T) {
 			n := fmt.Sprint("x", r.index, "-", i)
 			r.do(acquire("db", n, wait, metadata(Pair{"k", n})))
 			r.do(renew("sched", "a", election, value(n)))
-			r.pass(time.Second)
+			r.tick(time.Second)
 		}
 	}
 	writers.Wait()
@@ -96,8 +96,8 @@ func TestSnapshotDoesNotSeeLaterChanges(t *testing.T) {
 	}
 }
 
-func TestEqualStatesWriteEqualBytes(t *testing.T) {
-	a, b := newRig(t), newRig(t)
+func TestSnapshot_EqualStates_WriteEqualBytes(t *testing.T) {
+	a, b := newFixture(t), newFixture(t)
 	populate(a)
 	populate(b)
 	if !bytes.Equal(snapshotBytes(t, a.s.Snapshot()), snapshotBytes(t, b.s.Snapshot())) {
@@ -109,9 +109,9 @@ func TestEqualStatesWriteEqualBytes(t *testing.T) {
 	}
 }
 
-// TestDamagedSnapshotIsRefused: every flipped bit, and every cut, is found.
-func TestDamagedSnapshotIsRefused(t *testing.T) {
-	r := newRig(t)
+// Every flipped bit and every truncation must be detected.
+func TestRestore_CorruptSnapshot_IsRejected(t *testing.T) {
+	r := newFixture(t)
 	populate(r)
 	whole := snapshotBytes(t, r.s.Snapshot())
 	for i := range whole {
@@ -126,7 +126,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 	}
 }
 
-func TestSnapshotOfANewerVersionIsNotCalledCorrupt(t *testing.T) {
+func TestRestore_NewerFormat_IsNotReportedAsCorrupt(t *testing.T) {
 	whole := snapshotBytes(t, New().Snapshot())
 	whole[len(snapshotMagic)-1]++
 	if _, err := Restore(bytes.NewReader(whole)); !errors.Is(err, ErrNewer) {
@@ -134,42 +134,41 @@ func TestSnapshotOfANewerVersionIsNotCalledCorrupt(t *testing.T) {
 	}
 }
 
-// full refuses to be written to after a number of bytes.
-type full struct{ left int }
+// limitedWriter fails once a given number of bytes has been written.
+type limitedWriter struct{ left int }
 
 var errFull = errors.New("full")
 
-func (w *full) Write(b []byte) (int, error) {
+func (w *limitedWriter) Write(b []byte) (int, error) {
 	if w.left -= len(b); w.left < 0 {
 		return 0, errFull
 	}
 	return len(b), nil
 }
 
-func TestSnapshotTellsThatItCouldNotBeWritten(t *testing.T) {
-	r := newRig(t)
+func TestSnapshot_WriteFails_ReturnsError(t *testing.T) {
+	r := newFixture(t)
 	populate(r)
 	size := len(snapshotBytes(t, r.s.Snapshot()))
 	for _, room := range []int{0, size / 2, size - 1} {
-		if _, err := r.s.Snapshot().WriteTo(&full{room}); !errors.Is(err, errFull) {
+		if _, err := r.s.Snapshot().WriteTo(&limitedWriter{room}); !errors.Is(err, errFull) {
 			t.Errorf("room for %d of %d bytes: %v", room, size, err)
 		}
 	}
 }
 
-// TestRestore_RepeatedRecord_IsRefusedOrHarmless repeats each record of a snapshot whose checksum
-// is right. If a total counted the record twice, this replica would forget ended leases earlier
-// than the others.
-func TestRestore_RepeatedRecord_IsRefusedOrHarmless(t *testing.T) {
-	r := newRig(t)
+// This test duplicates each record of a snapshot and corrects the checksum. If a total counted the record twice, this
+// replica would evict tombstones earlier than the others.
+func TestRestore_DuplicateRecord_IsRejectedOrHarmless(t *testing.T) {
+	r := newFixture(t)
 	populate(r)
 	whole := snapshotBytes(t, r.s.Snapshot())
-	last := len(whole) - 6 // where the record with the checksum begins
+	last := len(whole) - 6 // offset of the checksum record
 	for at := len(snapshotMagic); at < last; {
 		size, n := binary.Uvarint(whole[at+1:])
 		end := at + 1 + n + int(size)
 		b := slices.Concat(whole[:end], whole[at:last])
-		b = binary.BigEndian.AppendUint32(append(b, recLast, 4), crc32.Checksum(b, castagnoli))
+		b = binary.BigEndian.AppendUint32(append(b, recChecksum, 4), crc32.Checksum(b, castagnoli))
 		s, err := Restore(bytes.NewReader(b))
 		if err == nil && (s.used != r.s.used || s.Digest() != r.s.Digest()) || err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("record %q at %d twice: %v", whole[at], at, err)
@@ -178,21 +177,21 @@ func TestRestore_RepeatedRecord_IsRefusedOrHarmless(t *testing.T) {
 	}
 }
 
-// TestRestore_ImpossibleState_IsRefused writes broken states as snapshots whose checksum is right.
-func TestRestore_ImpossibleState_IsRefused(t *testing.T) {
+// This test writes invalid states as snapshots with a correct checksum.
+func TestRestore_InvariantViolated_IsRejected(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		harm func(s *State)
 	}{
 		{"an archive of two names", func(s *State) {
-			n := s.name(nameKey{Locks, "free"})
-			n.archive = s.name(nameKey{Locks, "often"}).archive
-			s.names[0].Set("free", n)
+			n := s.resource(resourceKey{Locks, "free"})
+			n.archive = s.resource(resourceKey{Locks, "often"}).archive
+			s.resources[0].Set("free", n)
 			s.archives.Set(1, "")
 		}},
 		{"a lease that lacks one of its names", func(s *State) {
 			r, _ := s.leases.Get(id("pair"))
-			s.places.Delete(r.places.at(0))
+			s.claims.Delete(r.claims.at(0))
 		}},
 		{"a lease without an ID", func(s *State) {
 			r, _ := s.leases.Get(id("s"))
@@ -202,7 +201,7 @@ func TestRestore_ImpossibleState_IsRefused(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t)
+			r := newFixture(t)
 			populate(r)
 			c.harm(r.s)
 			if _, err := Restore(bytes.NewReader(snapshotBytes(t, r.s.Snapshot()))); !errors.Is(err, ErrCorrupt) {
@@ -212,14 +211,14 @@ func TestRestore_ImpossibleState_IsRefused(t *testing.T) {
 	}
 }
 
-// TestSnapshot_RefusedCommands_HasNoSentences: a later release could not correct one, because old and new replicas would
-// differ.
-func TestSnapshot_RefusedCommands_HasNoSentences(t *testing.T) {
-	r := newRig(t)
-	r.held(r.do(acquire("a", "x")))
+// Error text must not be part of the state: a later release could not reword it without making old and new replicas
+// diverge.
+func TestSnapshot_RejectedCommands_ContainsNoErrorText(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("a", "x")))
 	r.do(create("s"))
 	for _, c := range []Command{acquire("bad name", "x"), acquire("b", "x"), acquire("a", "y"), release("a", "s"), renew("a", "s"),
-		force("a", 1), acquire("a", "z", more("b")), onLease(OpRenewLease, "nobody"), acquire("a", "x", ttl(MaxTTL))} {
+		forceRelease("a", 1), acquire("a", "z", extraNames("b")), onLease(OpRenewLease, "nobody"), acquire("a", "x", ttl(MaxTTL))} {
 		if got := r.do(c); got.Code == OK {
 			t.Errorf("not refused: %+v", c)
 		}

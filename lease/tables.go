@@ -9,12 +9,11 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// table is an ordered map that stores its values encoded, in the format of snapshots. Most fields
-// of a lease or a place are short or empty, so this takes about a third of the memory of structs.
-// The rows contain no pointers for the garbage collector to follow, and a snapshot only copies the
-// rows.
+// table is an ordered map that stores its values encoded, in the snapshot format. Most fields of a lease or claim are
+// short or empty, so this takes about a third of the memory that structs would. The rows contain no pointers for the
+// garbage collector to follow, and writing a snapshot only copies them.
 //
-// A returned value may share its strings with its row, which never changes.
+// A returned value may share its strings with its row, which is immutable.
 type table[K uint64 | string, V any] struct {
 	rows   *btree.Map[K, string]
 	encode func(*codec, V) // everything except the key
@@ -38,11 +37,11 @@ func (t table[K, V]) Len() int { return t.rows.Len() }
 // Get returns the value of a key, or the zero value and false if there is none.
 func (t table[K, V]) Get(key K) (V, bool) {
 	row, found := t.rows.Get(key)
-	return t.value(key, row), found
+	return t.decodeRow(key, row), found
 }
 
-// value decodes a row. An empty row, as of an absent key, gives the zero value.
-func (t table[K, V]) value(key K, row string) (v V) {
+// decodeRow decodes a row. An empty row, which stands for a missing key, yields the zero value.
+func (t table[K, V]) decodeRow(key K, row string) (v V) {
 	if row != "" {
 		v = t.decode(key, row)
 	}
@@ -57,11 +56,11 @@ func (t table[K, V]) Set(key K, v V) (before string) {
 	return before
 }
 
-// load adds a row from a snapshot. It is faster than Set if keys come in ascending order. It
-// returns false if the table has the key already.
+// load adds a row from a snapshot. It is faster than Set if keys arrive in ascending order. It returns false if the
+// key already exists.
 func (t table[K, V]) load(key K, row string) (added bool) {
-	_, again := t.rows.Load(key, row)
-	return !again
+	_, duplicate := t.rows.Load(key, row)
+	return !duplicate
 }
 
 // Delete removes a key and returns its row.
@@ -72,27 +71,27 @@ func (t table[K, V]) Delete(key K) (before string) {
 
 // Ascend calls f for each value from the key from onwards, in key order, until f returns false.
 func (t table[K, V]) Ascend(from K, f func(K, V) bool) {
-	t.rows.Ascend(from, func(key K, row string) bool { return f(key, t.value(key, row)) })
+	t.rows.Ascend(from, func(key K, row string) bool { return f(key, t.decodeRow(key, row)) })
 }
 
 // Scan calls f for each value in key order, until f returns false. Use it with range.
 func (t table[K, V]) Scan(f func(K, V) bool) {
-	t.rows.Scan(func(key K, row string) bool { return f(key, t.value(key, row)) })
+	t.rows.Scan(func(key K, row string) bool { return f(key, t.decodeRow(key, row)) })
 }
 
-// leaseTable is like table, for leases.
+// leaseTable is a table specialized for leases.
 //
-// There can be many, and their IDs are random. To compare two IDs means to read both from memory.
-// Therefore the order depends first on the last characters of an ID, which are in the tree itself.
+// There can be many leases, their IDs are random, and comparing two IDs means loading both from memory. Rows are
+// therefore ordered first by the last eight bytes of the ID, which are stored inline in the tree.
 type leaseTable struct {
 	rows   *btree.BTreeG[leaseRow]
 	buffer *codec // reused by Set
 }
 
-// leaseRow is an encoded lease, which begins with its ID and a zero byte.
+// leaseRow is an encoded lease. It starts with the NUL-terminated ID.
 type leaseRow struct {
-	last uint64
-	row  string
+	idSuffix uint64
+	row      string
 }
 
 func (r leaseRow) id() ID {
@@ -101,17 +100,17 @@ func (r leaseRow) id() ID {
 }
 
 func leaseRowLess(a, b leaseRow) bool {
-	if a.last != b.last {
-		return a.last < b.last
+	if a.idSuffix != b.idSuffix {
+		return a.idSuffix < b.idSuffix
 	}
 	return a.id() < b.id()
 }
 
-// keyOf returns a row to find a lease with.
-func keyOf(id ID) leaseRow {
+// leaseSearchKey returns a row that can be used to look up a lease.
+func leaseSearchKey(id ID) leaseRow {
 	key := leaseRow{row: string(id)}
 	if len(id) >= 8 {
-		key.last = binary.BigEndian.Uint64([]byte(id[len(id)-8:]))
+		key.idSuffix = binary.BigEndian.Uint64([]byte(id[len(id)-8:]))
 	}
 	return key
 }
@@ -126,50 +125,50 @@ func (t leaseTable) clone() leaseTable { return leaseTable{rows: t.rows.Copy()} 
 func (t leaseTable) Len() int { return t.rows.Len() }
 
 // Get returns a lease, or the zero value and false if it is not alive.
-func (t leaseTable) Get(id ID) (r record, alive bool) {
-	found, alive := t.rows.Get(keyOf(id))
+func (t leaseTable) Get(id ID) (r leaseRecord, alive bool) {
+	found, alive := t.rows.Get(leaseSearchKey(id))
 	if alive {
-		r = found.lease()
+		r = found.decode()
 	}
 	return r, alive
 }
 
-func (r leaseRow) lease() (v record) {
-	c := decoder(r.row)
-	c.record(&v)
+func (r leaseRow) decode() (v leaseRecord) {
+	c := newDecoder(r.row)
+	c.leaseRecord(&v)
 	return v
 }
 
 // Set stores a lease. It returns the ID, which shares the memory of the row.
-func (t leaseTable) Set(r record) ID {
+func (t leaseTable) Set(r leaseRecord) ID {
 	t.buffer.out = t.buffer.out[:0]
-	t.buffer.record(&r)
-	row := leaseRow{keyOf(r.id).last, string(t.buffer.out)}
+	t.buffer.leaseRecord(&r)
+	row := leaseRow{leaseSearchKey(r.id).idSuffix, string(t.buffer.out)}
 	t.rows.Set(row)
 	return row.id()
 }
 
-func (t leaseTable) Delete(id ID) { t.rows.Delete(keyOf(id)) }
+func (t leaseTable) Delete(id ID) { t.rows.Delete(leaseSearchKey(id)) }
 
 // Scan calls f for each lease until f returns false. Use it with range.
-func (t leaseTable) Scan(f func(record) bool) {
-	t.rows.Scan(func(r leaseRow) bool { return f(r.lease()) })
+func (t leaseTable) Scan(f func(leaseRecord) bool) {
+	t.rows.Scan(func(r leaseRow) bool { return f(r.decode()) })
 }
 
-// numbers is an immutable list of serial numbers or tokens. It has the same format as in a row of a
-// table, so that decoding a row does not convert it.
-type numbers string
+// uint64List is an immutable, packed list of integers such as serial numbers. It has the same representation in
+// memory as in a table row, so decoding a row needs no conversion.
+type uint64List string
 
-const numberBytes = 8
+const uint64Size = 8
 
-func (l numbers) len() int { return len(l) / numberBytes }
+func (l uint64List) len() int { return len(l) / uint64Size }
 
-func (l numbers) at(i int) uint64 {
-	return binary.BigEndian.Uint64([]byte(l[i*numberBytes:][:numberBytes]))
+func (l uint64List) at(i int) uint64 {
+	return binary.BigEndian.Uint64([]byte(l[i*uint64Size:][:uint64Size]))
 }
 
 // all returns the numbers in order.
-func (l numbers) all() iter.Seq[uint64] {
+func (l uint64List) all() iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		for i := range l.len() {
 			if !yield(l.at(i)) {
@@ -180,7 +179,7 @@ func (l numbers) all() iter.Seq[uint64] {
 }
 
 // index returns the index of a number, or -1 if the list does not contain it.
-func (l numbers) index(id uint64) int {
+func (l uint64List) index(id uint64) int {
 	for i := range l.len() {
 		if l.at(i) == id {
 			return i
@@ -189,158 +188,159 @@ func (l numbers) index(id uint64) int {
 	return -1
 }
 
-func (l numbers) with(id uint64) numbers {
-	var b [numberBytes]byte
+func (l uint64List) with(id uint64) uint64List {
+	var b [uint64Size]byte
 	binary.BigEndian.PutUint64(b[:], id)
-	return l + numbers(b[:])
+	return l + uint64List(b[:])
 }
 
-func (l numbers) without(id uint64) numbers {
+func (l uint64List) without(id uint64) uint64List {
 	if i := l.index(id); i >= 0 {
-		return l[:i*numberBytes] + l[(i+1)*numberBytes:]
+		return l[:i*uint64Size] + l[(i+1)*uint64Size:]
 	}
 	return l
 }
 
-// records updates the tables and the data derived from them: sizes, counts and the order of
-// deadlines.
-type records struct {
+// writer is the layer that updates the tables and the data derived from them: sizes, counts and deadline indexes.
+type writer struct {
 	dedup
-	used      usage
-	accounts  accounts[string]
-	roundsOf  accounts[string] // locks whose rounds are remembered
-	storedOf  accounts[string] // bytes of values
-	limits    limits
-	oldRounds *btree.BTreeG[deadline] // when the rounds of each lock are forgotten
+	used            usage
+	claimsByKey     keyUsage[string]
+	roundsByKey     keyUsage[string] // number of locks with a round history
+	valueBytesByKey keyUsage[string] // bytes of lock values
+	limits          limitIndex
+	roundExpiries   *btree.BTreeG[deadline] // when each lock's round history is evicted
 }
 
-// usage has totals over the whole state.
+// usage holds totals over the whole state.
 type usage struct {
-	held    [2]int // names with a holder
-	waiting int    // places in queues
-	bytes   uint64 // of leases and places
-	past    uint64 // bytes of the histories of names
-	stored  int    // bytes of values
+	held         [2]int // resources with a holder, per namespace
+	waiting      int    // waiting claims
+	bytes        uint64 // size of leases and claims
+	historyBytes uint64 // size of resource histories
+	valueBytes   int    // size of lock values
 }
 
-// count adds a name to the totals, or subtracts it if sign is -1.
-func (u *usage) count(space Space, n *name, sign int) {
-	if n.holders > 0 {
+// count adds a resource to the totals, or subtracts it if sign is -1.
+func (u *usage) count(space Space, res *resource, sign int) {
+	if res.holders > 0 {
 		u.held[space-Locks] += sign
 	}
-	u.waiting += sign * n.waiting
-	u.past += uint64(sign) * uint64(len(n.recent)) // a negative sign wraps around, and so subtracts
+	u.waiting += sign * res.waiting
+	u.historyBytes += uint64(sign) * uint64(len(res.recent)) // a negative sign wraps around, which subtracts
 }
 
-// accounts counts the usage of each API key that has a quota: its places and explicit leases. A
-// place counts while it is held, waiting or taken after a forced release. An implicit lease is counted
-// by its place. The counts are derived from the places and leases.
-type accounts[K string | accountHash] map[K]int
+// keyUsage tracks a usage count for each API key that has a quota. The counts are derived data. In writer.claimsByKey
+// they cover claims and explicit leases: a claim counts while it is holding, waiting or revoked, and an implicit
+// lease is counted through its claims.
+type keyUsage[K string | keyNameHash] map[K]int
 
 // add adds n to the count of an API key, unless the key is the zero value.
-func (a accounts[K]) add(account K, n int) {
-	if account == *new(K) {
+func (a keyUsage[K]) add(keyName K, n int) {
+	if keyName == *new(K) {
 		return
 	}
-	if a[account] += n; a[account] == 0 {
-		delete(a, account)
+	if a[keyName] += n; a[keyName] == 0 {
+		delete(a, keyName)
 	}
 }
 
-// enter adds a new place to a lease. The caller stores both.
-func (s *records) enter(r *record, p *place) {
-	p.id, p.lease, p.queued = s.next(), r.id, s.clock
-	s.used.bytes += p.bytes()
-	s.accounts.add(p.account, +1)
-	r.places = r.places.with(p.id)
+// addClaim adds a new claim to a lease. The caller must store both.
+func (s *writer) addClaim(r *leaseRecord, cl *claim) {
+	cl.id, cl.lease, cl.enqueuedAt = s.nextSerial(), r.id, s.clock
+	s.used.bytes += cl.bytes()
+	s.claimsByKey.add(cl.keyName, +1)
+	r.claims = r.claims.with(cl.id)
 }
 
-// setUntil stores a place with the time at which it ends. 0 means that it ends with its lease.
-func (s *records) setUntil(p *place, until Time) {
-	s.dropDeadline(p)
-	if p.until = until; until > 0 {
-		s.deadlines.Set(deadline{at: until, place: p.id})
+// setClaimDeadline sets a claim's own deadline and stores the claim. A deadline of 0 means that the claim expires
+// with its lease.
+func (s *writer) setClaimDeadline(cl *claim, until Time) {
+	s.clearClaimDeadline(cl)
+	if cl.expiresAt = until; until > 0 {
+		s.deadlines.Set(deadline{at: until, claim: cl.id})
 	}
-	if p.ended != NotEnded {
-		s.kept.Set(p.kept())
+	if cl.endReason != NotEnded {
+		s.revoked.Set(cl.revokedKey())
 	}
-	s.places.Set(p.id, *p)
+	s.claims.Set(cl.id, *cl)
 }
 
-// keepPlace stores a place after a call of a sidecar or a caller that needs it.
+// refreshClaim stores a claim after a command has shown that a sidecar or a caller still needs it.
 //
-// A request that waits for a lock must be renewed by its sidecar, so that a crashed sidecar is
-// noticed soon. An implicit lease expires then: see termOf. An explicit lease may be renewed by its
-// caller for other names, so the place itself ends. After a grant it lasts as long as the lease only
-// once a caller was told of the grant.
-func (s *records) keepPlace(r *record, p *place) {
+// A request that waits for a lock must be renewed by its sidecar, so that a crashed sidecar is detected quickly. An
+// implicit lease simply expires in that case; see effectiveTTL. An explicit lease may be kept alive by its caller for
+// other resources, so the claim gets a deadline of its own. Even after a grant, that deadline is removed only once a
+// caller has been notified.
+func (s *writer) refreshClaim(r *leaseRecord, cl *claim) {
 	until := Time(0)
-	if r.explicit && p.space == Locks && !p.heard() {
+	if r.explicit && cl.space == Locks && !cl.anyNotified() {
 		until = s.clock.Add(WaitingTTL)
 	}
-	s.setUntil(p, until)
+	s.setClaimDeadline(cl, until)
 }
 
-func (s *records) dropDeadline(p *place) {
-	if p.until > 0 {
-		s.deadlines.Delete(deadline{at: p.until, place: p.id})
+func (s *writer) clearClaimDeadline(cl *claim) {
+	if cl.expiresAt > 0 {
+		s.deadlines.Delete(deadline{at: cl.expiresAt, claim: cl.id})
 	}
 }
 
-func (s *records) dropPlace(p place) {
-	if p.until > 0 {
-		s.dropDeadline(&p)
-		s.kept.Delete(p.kept())
+func (s *writer) deleteClaim(cl claim) {
+	if cl.expiresAt > 0 {
+		s.clearClaimDeadline(&cl)
+		s.revoked.Delete(cl.revokedKey())
 	}
-	s.places.Delete(p.id)
-	s.used.bytes -= p.bytes()
-	s.accounts.add(p.account, -1)
+	s.claims.Delete(cl.id)
+	s.used.bytes -= cl.bytes()
+	s.claimsByKey.add(cl.keyName, -1)
 }
 
-// dropLease removes a lease that has no places any more, as if it had never been made.
-func (s *records) dropLease(r *record) {
+// deleteLease removes a lease that has no claims left, without leaving a tombstone.
+func (s *writer) deleteLease(r *leaseRecord) {
 	s.leases.Delete(r.id)
 	s.clearDeadlines(r)
 	s.used.bytes -= r.bytes()
-	s.accounts.add(r.account, -1)
+	s.claimsByKey.add(r.keyName, -1)
 }
 
-// endRecord ends a lease that has no places any more. It remembers the reason, so that the former
-// holder can be told. last is one of its places, or the zero value.
-func (s *records) endRecord(r *record, last *place, reason EndReason) {
-	s.dropLease(r)
+// tombstoneLease removes a lease that has no claims left and adds a tombstone, so that the former holder can learn
+// the reason. last is one of the lease's claims, or the zero value.
+func (s *writer) tombstoneLease(r *leaseRecord, last *claim, reason EndReason) {
+	s.deleteLease(r)
 	if r.explicit {
-		s.remember(hashLease(r.id), reason, 0, r.account)
+		s.addTombstone(hashLease(r.id), reason, 0, r.keyName)
 	} else {
-		s.remember(hashLease(r.id), reason, last.token, last.account)
+		s.addTombstone(hashLease(r.id), reason, last.token, last.keyName)
 	}
 }
 
-// remember adds the end of a lease, or of a grant. account is the API key that it counted against.
-func (s *records) remember(lease leaseHash, reason EndReason, token Token, account string) {
-	s.recent.add(recentEnd{lease, s.clock, token, hashAccount(account), reason})
+// addTombstone records the end of a lease or a grant. keyName is the API key that it was charged to.
+func (s *writer) addTombstone(lease leaseHash, reason EndReason, token Token, keyName string) {
+	s.tombstones.add(tombstone{lease, s.clock, token, hashKeyName(keyName), reason})
 }
 
-// forget deletes ended leases that are too old, and free names above their limits, the oldest first.
-func (s *records) forget() {
-	s.recent.forgetBefore(s.clock - Time(RememberEnded))
-	s.forgetRounds()
-	for uint64(s.free.Len()) > s.settings.MaxFree || s.free.Len() > 0 && s.used.past > s.settings.maxPast() {
-		_, k, _ := s.free.PopMin()
-		s.dropName(k)
+// evict deletes expired tombstones and round histories, and then the oldest idle resources until they are within
+// their limits.
+func (s *writer) evict() {
+	s.tombstones.evictBefore(s.clock - Time(TombstoneTTL))
+	s.evictRounds()
+	for uint64(s.idle.Len()) > s.settings.MaxIdle || s.idle.Len() > 0 && s.used.historyBytes > s.settings.maxHistoryBytes() {
+		_, k, _ := s.idle.PopMin()
+		s.evictResource(k)
 	}
 }
 
-// prolong renews a lease until d from now. The new deadline may be earlier than the old one only
-// for a waiting lease, whose deadline was never reported.
-func (s *records) prolong(r *record, d time.Duration) {
+// extend renews a lease to expire d from now. The deadline may move earlier only for a waiting lease, whose deadline
+// was never reported.
+func (s *writer) extend(r *leaseRecord, d time.Duration) {
 	s.clearDeadlines(r)
-	s.start(r, d)
+	s.storeLease(r, d)
 }
 
-// start stores a lease that expires d from now.
-func (s *records) start(r *record, d time.Duration) {
-	r.deadline, r.renewed = s.clock.Add(d), s.clock
+// storeLease stores a lease that expires d from now.
+func (s *writer) storeLease(r *leaseRecord, d time.Duration) {
+	r.deadline, r.renewedAt = s.clock.Add(d), s.clock
 	r.id = s.leases.Set(*r)
 	s.deadlines.Set(deadline{at: r.deadline, lease: r.id})
 	if r.lockDelay > 0 {
@@ -348,41 +348,41 @@ func (s *records) start(r *record, d time.Duration) {
 	}
 }
 
-// setName stores a name after a change of its holders, queue or value. A name that is not in use
-// becomes the latest of the free names.
-func (s *records) setName(k nameKey, n name) {
-	n.index = s.index
-	if n.free != 0 {
-		s.free.Delete(n.free)
-		n.free = 0
+// storeResource stores a resource after a change to its holders, queue or value. A resource that is not in use
+// becomes the most recent idle resource.
+func (s *writer) storeResource(k resourceKey, res resource) {
+	res.index = s.index
+	if res.idleSerial != 0 {
+		s.idle.Delete(res.idleSerial)
+		res.idleSerial = 0
 	}
-	if !n.inUse() {
-		n.free = s.next()
-		s.free.Set(n.free, k)
+	if !res.inUse() {
+		res.idleSerial = s.nextSerial()
+		s.idle.Set(res.idleSerial, k)
 	}
-	names := s.space(k.space)
-	before := names.value(k.name, names.Set(k.name, n))
+	resources := s.resourcesIn(k.space)
+	before := resources.decodeRow(k.name, resources.Set(k.name, res))
 	s.used.count(k.space, &before, -1)
-	s.used.count(k.space, &n, +1)
+	s.used.count(k.space, &res, +1)
 }
 
-func (s *records) next() uint64 {
+func (s *writer) nextSerial() uint64 {
 	s.serial++
 	return s.serial
 }
 
-// Fixed overhead of a lease and a place in the byte count, so that many small ones count too. Replicas must
-// agree on these constants, see limits.go.
+// Fixed overheads in the byte accounting, so that many small leases and claims also count toward the limit. Replicas
+// must agree on these constants; see limits.go.
 const (
-	recordOverhead = 160
-	placeOverhead  = 240
-	roundsBytes    = 1536 // of the rounds of a lock, whatever the length of their names and owners
+	leaseOverhead     = 160
+	claimOverhead     = 240
+	roundHistoryBytes = 1536 // per lock, regardless of the length of round names and owners
 )
 
-func (r *record) bytes() uint64 {
-	return uint64(recordOverhead + len(r.id) + len(r.owner) + pairsBytes(r.metadata))
+func (r *leaseRecord) bytes() uint64 {
+	return uint64(leaseOverhead + len(r.id) + len(r.owner) + pairsBytes(r.metadata))
 }
 
-func (p *place) bytes() uint64 {
-	return uint64(placeOverhead + len(p.name) + len(p.owner) + len(p.value) + pairsBytes(p.metadata))
+func (cl *claim) bytes() uint64 {
+	return uint64(claimOverhead + len(cl.name) + len(cl.owner) + len(cl.value) + pairsBytes(cl.metadata))
 }

@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// TestTokensRise is property P2 within one group, over everything that happens to a state.
-func TestTokensRise(t *testing.T) {
-	r := newRig(t, func(s *Settings) { s.MaxFree = 1 })
+// This test checks property P2 within one cluster, across everything that can happen to a state.
+func TestTokens_IncreaseMonotonically(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxIdle = 1 })
 	last := firstToken
 	grant := func(name, lease string) {
 		t.Helper()
-		got := r.held(r.do(acquire(name, lease)))
+		got := r.wantHeld(r.do(acquire(name, lease)))
 		if got.Token != last+1 {
 			t.Fatalf("token %d after %d", got.Token, last)
 		}
@@ -22,7 +22,7 @@ func TestTokensRise(t *testing.T) {
 	r.restore()
 	grant("db", "b")
 	grant("x", "c")
-	grant("y", "d") // "db" is forgotten by now
+	grant("y", "d") // "db" has been evicted by now
 	grant("db", "e")
 	settings := DefaultSettings()
 	for _, floor := range []Token{0, 5, last, last + 100, maxToken + 1} {

@@ -10,42 +10,41 @@ import (
 	"strconv"
 )
 
-// recent remembers every lease that ended within [RememberEnded], and every grant that an explicit lease
-// released then, in the order of their ends. It is compact, because a busy group releases thousands of leases
-// a second.
+// tombstoneTable holds a tombstone for every lease that ended within the last [TombstoneTTL], and for every grant
+// that an explicit lease released in that time, oldest first. It is compact because a busy cluster releases thousands
+// of leases per second.
 //
-// A hash table with chaining finds an end. Each chain leads from the latest end to the oldest, so no
-// chain changes when the oldest end is forgotten.
-type recent struct {
-	chunks    []*recentChunk
-	forgotten uint64                // ends are numbered from 1; those up to this number are forgotten
-	added     uint64                // number of the latest end
-	heads     []uint64              // by hash: the latest end of each chain. The length is a power of 2. Snapshots have none
-	salt      uint64                // keeps clients from choosing leases that are all in one chain
-	accounts  accounts[accountHash] // number of ends of each API key that has a quota
+// Lookups use a hash table with chaining. Each chain runs from the newest tombstone to the oldest, so evicting the
+// oldest tombstone does not modify any chain.
+type tombstoneTable struct {
+	chunks     []*tombstoneChunk
+	evicted    uint64                // tombstones are numbered from 1; those up to this one are evicted
+	added      uint64                // number of the newest tombstone
+	buckets    []uint64              // head of each chain; the length is a power of 2; nil in snapshots
+	salt       uint64                // prevents clients from choosing lease IDs that share a chain
+	countByKey keyUsage[keyNameHash] // number of tombstones per API key that has a quota
 }
 
-const recentPerChunk = 64
+const tombstonesPerChunk = 64
 
-type recentChunk struct {
-	ends  [recentPerChunk]recentEnd // never change, so snapshots share them
-	older [recentPerChunk]uint64    // number of the next end in the chain
+type tombstoneChunk struct {
+	entries [tombstonesPerChunk]tombstone // immutable once written, so snapshots share them
+	next    [tombstonesPerChunk]uint64    // number of the next older tombstone in the chain
 }
 
-// recentEnd says how a lease ended.
-type recentEnd struct {
-	lease   leaseHash
-	at      Time
-	token   Token
-	account accountHash
-	reason  EndReason
+// tombstone records how a lease or a grant ended.
+type tombstone struct {
+	lease  leaseHash
+	at     Time
+	token  Token
+	key    keyNameHash
+	reason EndReason
 }
 
-// recentBytes is the maximum size of an end in memory, with its share of the chains.
-const recentBytes = 40 + 8 + 8
+// tombstoneBytes is the maximum memory used by one tombstone, including its share of the hash table.
+const tombstoneBytes = 40 + 8 + 8
 
-// leaseHash identifies a lease. 128 bits of SHA-256 make equal hashes of two leases impossible in
-// practice.
+// leaseHash identifies a lease by 128 bits of SHA-256, which makes collisions impossible in practice.
 type leaseHash [16]byte
 
 func hashLease(id ID) leaseHash {
@@ -59,96 +58,96 @@ func hashGrant(id ID, name string, token Token) leaseHash {
 	return hashLease(id + ID("/"+name+"/"+strconv.FormatUint(uint64(token), 10)))
 }
 
-// accountHash identifies an API key with a quota. 0 means that there is none.
-type accountHash uint32
+// keyNameHash identifies an API key with a quota. 0 means that there is none.
+type keyNameHash uint32
 
-func hashAccount(account string) accountHash { return accountHash(crc32.ChecksumIEEE([]byte(account))) }
+func hashKeyName(keyName string) keyNameHash { return keyNameHash(crc32.ChecksumIEEE([]byte(keyName))) }
 
-func (t *recent) len() int { return int(t.added - t.forgotten) }
+func (t *tombstoneTable) len() int { return int(t.added - t.evicted) }
 
-// at returns an end, and the number of the next one in its chain.
-func (t *recent) at(number uint64) (*recentEnd, *uint64) {
-	chunk := t.chunks[(number-1)/recentPerChunk-t.forgotten/recentPerChunk]
-	i := (number - 1) % recentPerChunk
-	return &chunk.ends[i], &chunk.older[i]
+// at returns the tombstone with the given number and the link to the next one in its chain.
+func (t *tombstoneTable) at(seq uint64) (*tombstone, *uint64) {
+	chunk := t.chunks[(seq-1)/tombstonesPerChunk-t.evicted/tombstonesPerChunk]
+	i := (seq - 1) % tombstonesPerChunk
+	return &chunk.entries[i], &chunk.next[i]
 }
 
-// all returns the ends, oldest first.
-func (t *recent) all() iter.Seq[*recentEnd] {
-	return func(yield func(*recentEnd) bool) {
-		for number := t.forgotten + 1; number <= t.added; number++ {
-			if e, _ := t.at(number); !yield(e) {
+// all iterates over the tombstones, oldest first.
+func (t *tombstoneTable) all() iter.Seq[*tombstone] {
+	return func(yield func(*tombstone) bool) {
+		for seq := t.evicted + 1; seq <= t.added; seq++ {
+			if e, _ := t.at(seq); !yield(e) {
 				return
 			}
 		}
 	}
 }
 
-// find returns the latest end of a lease, or nil.
-func (t *recent) find(lease leaseHash) *recentEnd {
-	if len(t.heads) == 0 {
+// find returns the newest tombstone of a lease, or nil.
+func (t *tombstoneTable) find(lease leaseHash) *tombstone {
+	if len(t.buckets) == 0 {
 		return nil
 	}
-	for number := *t.head(lease); number > t.forgotten; {
-		e, older := t.at(number)
+	for seq := *t.bucket(lease); seq > t.evicted; {
+		e, next := t.at(seq)
 		if e.lease == lease {
 			return e
 		}
-		number = *older
+		seq = *next
 	}
 	return nil
 }
 
-func (t *recent) head(lease leaseHash) *uint64 {
+func (t *tombstoneTable) bucket(lease leaseHash) *uint64 {
 	h := binary.BigEndian.Uint64(lease[:]) * (t.salt | 1) // multiply-shift hashing (Dietzfelbinger et al., 1997)
-	return &t.heads[h>>(65-bits.Len(uint(len(t.heads))))]
+	return &t.buckets[h>>(65-bits.Len(uint(len(t.buckets))))]
 }
 
-func (t *recent) add(e recentEnd) {
-	if t.added%recentPerChunk == 0 {
-		t.chunks = append(t.chunks, new(recentChunk))
+func (t *tombstoneTable) add(e tombstone) {
+	if t.added%tombstonesPerChunk == 0 {
+		t.chunks = append(t.chunks, new(tombstoneChunk))
 	}
 	t.added++
 	added, _ := t.at(t.added)
 	*added = e
-	if t.accounts == nil {
-		t.accounts = accounts[accountHash]{}
+	if t.countByKey == nil {
+		t.countByKey = keyUsage[keyNameHash]{}
 	}
-	t.accounts.add(e.account, +1)
-	if t.len() <= 2*len(t.heads) {
+	t.countByKey.add(e.key, +1)
+	if t.len() <= 2*len(t.buckets) {
 		t.link(t.added)
 		return
 	}
-	t.heads = make([]uint64, max(recentPerChunk, 2*len(t.heads)))
-	for number := t.forgotten + 1; number <= t.added; number++ {
-		t.link(number)
+	t.buckets = make([]uint64, max(tombstonesPerChunk, 2*len(t.buckets)))
+	for seq := t.evicted + 1; seq <= t.added; seq++ {
+		t.link(seq)
 	}
 }
 
-// link puts an end at the head of its chain.
-func (t *recent) link(number uint64) {
-	e, older := t.at(number)
-	head := t.head(e.lease)
-	*older, *head = *head, number
+// link inserts a tombstone at the head of its chain.
+func (t *tombstoneTable) link(seq uint64) {
+	e, next := t.at(seq)
+	head := t.bucket(e.lease)
+	*next, *head = *head, seq
 }
 
-// forgetBefore forgets the leases that ended before a time.
-func (t *recent) forgetBefore(at Time) {
-	for t.forgotten < t.added {
-		oldest, _ := t.at(t.forgotten + 1)
+// evictBefore deletes the tombstones that were created before the given time.
+func (t *tombstoneTable) evictBefore(at Time) {
+	for t.evicted < t.added {
+		oldest, _ := t.at(t.evicted + 1)
 		if oldest.at >= at {
 			return
 		}
-		t.accounts.add(oldest.account, -1)
-		if t.forgotten++; t.forgotten%recentPerChunk == 0 {
+		t.countByKey.add(oldest.key, -1)
+		if t.evicted++; t.evicted%tombstonesPerChunk == 0 {
 			t.chunks[0] = nil
 			t.chunks = t.chunks[1:]
 		}
 	}
-	*t = recent{salt: t.salt} // frees the memory
+	*t = tombstoneTable{salt: t.salt} // free the memory
 }
 
-// clone returns a copy for a snapshot, in which [recent.find] finds nothing.
-func (t *recent) clone() recent {
-	return recent{chunks: slices.Clone(t.chunks), forgotten: t.forgotten, added: t.added}
+// clone returns a copy for a snapshot. The copy has no hash table, so [tombstoneTable.find] always returns nil on it.
+func (t *tombstoneTable) clone() tombstoneTable {
+	return tombstoneTable{chunks: slices.Clone(t.chunks), evicted: t.evicted, added: t.added}
 }

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// TestRecent_BusyMinute_RemembersEveryLease: a repeated request may arrive late, whatever the load.
-func TestRecent_BusyMinute_RemembersEveryLease(t *testing.T) {
+// A retry may arrive late, regardless of the load.
+func TestTombstones_HighLoad_RetainsEveryLease(t *testing.T) {
 	const cycles = 50_000
-	r := &rig{t: t, s: New()}
+	r := &fixture{t: t, s: New()}
 	settings := DefaultSettings()
 	settings.MaxBytes = 4 << 20
 	r.s.Apply(1, 1, Entry{Term: 1, Commands: []Command{{Op: OpConfigure, Settings: &settings}, {Op: OpOpenSession}}})
@@ -20,7 +20,7 @@ func TestRecent_BusyMinute_RemembersEveryLease(t *testing.T) {
 	}
 	for i := range cycles {
 		lease, name := fmt.Sprint(i), fmt.Sprint("order-", i%100)
-		r.held(do(acquire(name, lease)))
+		r.wantHeld(do(acquire(name, lease)))
 		if i%2 == 0 {
 			r.want(do(release(name, lease)), OK)
 		} else {
@@ -37,36 +37,36 @@ func TestRecent_BusyMinute_RemembersEveryLease(t *testing.T) {
 	}
 }
 
-func TestRecent_Ends_TakeLittleMemory(t *testing.T) {
-	var list recent
+func TestTombstones_TakeLittleMemory(t *testing.T) {
+	var list tombstoneTable
 	fill := func(from, to int) {
 		for i := from; i < to; i++ {
-			list.add(recentEnd{lease: hashLease(id(fmt.Sprint(i))), at: Time(i), reason: Released})
+			list.add(tombstone{lease: hashLease(id(fmt.Sprint(i))), at: Time(i), reason: Released})
 		}
 	}
-	if a := DefaultSettings().With(Settings{MaxBytes: 32 << 20}).MaxRecent / uint64(RememberEnded/time.Second); a < 4900 { // docs/decide.md
+	if a := DefaultSettings().With(Settings{MaxBytes: 32 << 20}).MaxTombstones / uint64(TombstoneTTL/time.Second); a < 4900 { // docs/decide.md
 		t.Errorf("a group makes %d leases a second", a)
 	}
 	before := memoryInUse()
 	for _, count := range []int{100_000, 262_144, 262_400, 500_000} {
 		fill(list.len(), count)
-		if each := (memoryInUse() - before) / uint64(count); each > recentBytes {
-			t.Errorf("each of %d ends takes %d bytes, at most %d are expected", count, each, recentBytes)
+		if each := (memoryInUse() - before) / uint64(count); each > tombstoneBytes {
+			t.Errorf("each of %d ends takes %d bytes, at most %d are expected", count, each, tombstoneBytes)
 		} else {
 			t.Logf("each of %d ends takes %d bytes", count, each)
 		}
 	}
-	for i := 500_000; i < 1_500_000; i++ { // as in a busy group
+	for i := 500_000; i < 1_500_000; i++ { // as in a busy cluster
 		fill(i, i+1)
-		list.forgetBefore(Time(i - 499_999))
+		list.evictBefore(Time(i - 499_999))
 	}
-	if each := (memoryInUse() - before) / uint64(list.len()); list.len() != 500_000 || each > recentBytes {
+	if each := (memoryInUse() - before) / uint64(list.len()); list.len() != 500_000 || each > tombstoneBytes {
 		t.Errorf("each of %d ends takes %d bytes", list.len(), each)
 	}
 	if list.find(hashLease(id("1000000"))) == nil || list.find(hashLease(id("999999"))) != nil {
 		t.Error("the wrong ends are forgotten")
 	}
-	list.forgetBefore(Time(time.Hour))
+	list.evictBefore(Time(time.Hour))
 	if left := memoryInUse() - before; int64(left) > 100_000 {
 		t.Errorf("%d bytes are left", left)
 	}

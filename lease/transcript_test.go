@@ -15,9 +15,8 @@ import (
 var update = flag.Bool("update", false,
 	"rewrite the answers in testdata/*.txt (and, of the next release, its snapshot) with what the state machine says now")
 
-// TestTranscripts plays the stories in testdata. A line without indent is a command; the indented
-// lines below it are what came of it, and are rewritten by -update: read the difference before
-// believing it.
+// TestTranscripts runs the scripts in testdata. An unindented line is a command, and the indented lines below it are
+// its expected output. The -update flag rewrites the output; review the diff before accepting it.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -29,7 +28,7 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := play(t, string(want))
+			got := runScript(t, string(want))
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -49,19 +48,19 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// play runs a transcript and returns it with its answers as they are.
-func play(t *testing.T, script string) string {
-	s := &stage{rig: newRig(t), sidecars: map[string]SessionID{}, labels: map[string]Command{}}
+// runScript runs a transcript and returns it with the actual output.
+func runScript(t *testing.T, script string) string {
+	s := &scriptRunner{fixture: newFixture(t), sidecars: map[string]SessionID{}, labels: map[string]Command{}}
 	var out strings.Builder
 	for number, line := range strings.Split(strings.TrimRight(script, "\n"), "\n") {
 		if strings.HasPrefix(line, "  ") {
-			continue // an answer of the last time
+			continue // output of the previous run
 		}
 		out.WriteString(line + "\n")
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		answers, err := s.line(line)
+		answers, err := s.runLine(line)
 		if err != nil {
 			t.Fatalf("line %d: %s: %v", number+1, line, err)
 		}
@@ -72,23 +71,24 @@ func play(t *testing.T, script string) string {
 	return out.String()
 }
 
-// stage is where a transcript plays: a rig whose leases, sidecars and commands have names.
-type stage struct {
-	*rig
+// scriptRunner runs a transcript on a fixture whose leases, sidecars and commands have names.
+type scriptRunner struct {
+	*fixture
 	sidecars map[string]SessionID
 	labels   map[string]Command
 }
 
-// line runs one line: a command, with `label:` before it to say it again later, or one of
+// runLine runs one line. A line is either a command, optionally prefixed with `label:` so that it can be repeated
+// later, or one of:
 //
-//	after 5s            time passes, and the Raft leader's tick says so
-//	again LABEL         the very same command once more, as a network that doubles or delays delivers it
-//	delay LABEL: …      a command is sent, and is under way until it is said again
-//	show lock NAME      what a read answers
-//	leader change       a new Raft leader; what the old one still had under way is stamped in the old term
-//	stale: …            a command in an entry that the old Raft leader stamped
-//	snapshot            the node restarts from a snapshot
-func (s *stage) line(line string) ([]string, error) {
+//	after 5s            advance the time and apply a tick
+//	again LABEL         deliver the same command again, as a duplicating or delaying network would
+//	delay LABEL: …      send a command that stays in flight until "again" delivers it
+//	show lock NAME      print the result of a query
+//	leader change       elect a new Raft leader; the old leader's pending entries keep the old term
+//	stale: …            a command in an entry stamped by the old Raft leader
+//	snapshot            restart the node from a snapshot
+func (s *scriptRunner) runLine(line string) ([]string, error) {
 	words := strings.Fields(line)
 	switch words[0] {
 	case "after":
@@ -96,14 +96,14 @@ func (s *stage) line(line string) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.pass(d)
-		return s.happened(nil), nil
+		s.tick(d)
+		return s.appendEvents(nil), nil
 	case "again":
 		c, ok := s.labels[words[1]]
 		if !ok {
 			return nil, fmt.Errorf("no command has this label")
 		}
-		return s.answer(c), nil
+		return s.applyAndDescribe(c), nil
 	case "show":
 		return s.show(words[1], words[2])
 	case "snapshot":
@@ -136,17 +136,17 @@ func (s *stage) line(line string) ([]string, error) {
 	if delayed {
 		return nil, nil
 	}
-	return s.answer(c), nil
+	return s.applyAndDescribe(c), nil
 }
 
-// answer applies a command and tells its result, then what else happened.
-func (s *stage) answer(c Command) []string {
+// applyAndDescribe applies a command and describes its result, followed by its events.
+func (s *scriptRunner) applyAndDescribe(c Command) []string {
 	result := s.apply(c)[0]
-	return s.happened([]string{describe(&result)})
+	return s.appendEvents([]string{describeResult(&result)})
 }
 
 // parse reads a command: VERB [NAME] by=LEASE and parameters.
-func (s *stage) parse(words []string) (Command, error) {
+func (s *scriptRunner) parse(words []string) (Command, error) {
 	c := Command{Space: Locks, TTL: 15 * time.Second, Limit: 1}
 	verbs := map[string]Op{"acquire": OpAcquire, "campaign": OpAcquire, "renew": OpRenew, "release": OpRelease,
 		"resign":  OpRelease,
@@ -175,10 +175,10 @@ func (s *stage) parse(words []string) (Command, error) {
 		s.sidecars[sidecar] = s.openSession(sidecar)
 	}
 	c.Session = s.sidecars[sidecar]
-	return s.number(c), nil
+	return s.assignID(c), nil
 }
 
-func (s *stage) parameter(c *Command, key, arg string, given bool, sidecar *string) error {
+func (s *scriptRunner) parameter(c *Command, key, arg string, given bool, sidecar *string) error {
 	duration := func(to *time.Duration) (err error) {
 		*to, err = time.ParseDuration(arg)
 		return err
@@ -193,15 +193,15 @@ func (s *stage) parameter(c *Command, key, arg string, given bool, sidecar *stri
 	case !given && key == "hold":
 		c.Hold = true
 	case !given && key == "told":
-		c.Told = true
+		c.GrantDelivered = true
 	case !given && key == "unused":
-		c.Unused = true
+		c.NotStarted = true
 	case !given && key == "latest":
-		c.Latest = true
+		c.SupersedesEarlier = true
 	case !given && key == "immediate":
 		c.Immediate = true
 	case !given && key == "shared":
-		c.Limit, c.Given = 0, c.Given|GivenLimit
+		c.Limit, c.Fields = 0, c.Fields|FieldLimit
 	case !given && key == "election":
 		c.Space = Elections
 	case !given && c.Name == "":
@@ -209,27 +209,27 @@ func (s *stage) parameter(c *Command, key, arg string, given bool, sidecar *stri
 	case key == "by":
 		c.Lease, c.Owner = id(arg), arg
 	case key == "ttl":
-		c.Given |= GivenTTL
+		c.Fields |= FieldTTL
 		return duration(&c.TTL)
 	case key == "round":
-		c.Given |= GivenRound
+		c.Fields |= FieldRound
 		c.Round = &RoundRequest{Name: arg}
 	case key == "attempts":
-		c.Round.Runs = uint32(number())
+		c.Round.MaxRuns = uint32(number())
 	case key == "exit":
-		c.Exit = new(uint8(number()))
+		c.ExitCode = new(uint8(number()))
 	case key == "limit":
-		c.Limit, c.Given = uint32(number()), c.Given|GivenLimit
+		c.Limit, c.Fields = uint32(number()), c.Fields|FieldLimit
 	case key == "value":
-		c.Value, c.Given = arg, c.Given|GivenValue
+		c.Value, c.Fields = arg, c.Fields|FieldValue
 	case key == "attempt":
 		c.Attempt = number()
 	case key == "token":
 		c.Token = Token(number())
 	case key == "reason":
-		c.Why = arg
+		c.Message = arg
 	case key == "cancels":
-		c.Cancel = s.labels[arg].Seq
+		c.CancelSeq = s.labels[arg].Seq
 	case key == "via":
 		*sidecar = arg
 	default:
@@ -238,8 +238,8 @@ func (s *stage) parameter(c *Command, key, arg string, given bool, sidecar *stri
 	return nil
 }
 
-// describe is one line for one result, of what its caller learns.
-func describe(r *Result) string {
+// describeResult returns a one-line summary of what the caller learns from a result.
+func describeResult(r *Result) string {
 	if r.Code != OK {
 		parts := []string{string(r.Code)}
 		add := func(format string, yes bool, args ...any) {
@@ -249,24 +249,24 @@ func describe(r *Result) string {
 		}
 		add("%v %v ago", r.Reason != NotEnded && r.Code == LeaseEnded, r.Reason, r.EndedAgo)
 		add("%v", r.Reason != NotEnded && r.Code != LeaseEnded, r.Reason)
-		add("because %s", r.Why != "", r.Why)
+		add("because %s", r.Message != "", r.Message)
 		add("wrong: %s", r.Param != "", r.Param)
 		for i := range r.Holders {
-			parts = append(parts, holder(&r.Holders[i]))
+			parts = append(parts, describeHolder(&r.Holders[i]))
 		}
 		add("%d in line", r.QueueLength > 0, r.QueueLength)
 		add("try again in %v", r.RetryAfter > 0, r.RetryAfter)
 		return strings.Join(parts, ", ")
 	}
 	switch {
-	case r.Standing == Holding:
-		return fmt.Sprintf("holds: token %d, %v left%s", r.Token, r.Remaining, made(r))
-	case r.Standing == Waiting:
+	case r.State == Holding:
+		return fmt.Sprintf("holds: token %d, %v left%s", r.Token, r.Remaining, describeCreated(r))
+	case r.State == Waiting:
 		return fmt.Sprintf("waits: number %d in line, %v left", r.Position, r.Remaining)
-	case len(r.Places) > 0:
+	case len(r.Claims) > 0:
 		var list []string
-		for _, p := range r.Places {
-			if p.Standing == Holding {
+		for _, p := range r.Claims {
+			if p.State == Holding {
 				list = append(list, fmt.Sprintf("holds %s with %d", p.Name, p.Token))
 			} else {
 				list = append(list, fmt.Sprintf("waits for %s at %d", p.Name, p.Position))
@@ -274,32 +274,32 @@ func describe(r *Result) string {
 		}
 		return fmt.Sprintf("lease: %v left, %s", r.Remaining, strings.Join(list, ", "))
 	case r.Remaining > 0 && r.Token == 0:
-		return fmt.Sprintf("lease: %v left%s", r.Remaining, made(r))
+		return fmt.Sprintf("lease: %v left%s", r.Remaining, describeCreated(r))
 	case r.Token != 0:
 		return fmt.Sprintf("done: token %d", r.Token)
 	}
 	return "done"
 }
 
-func made(r *Result) string {
+func describeCreated(r *Result) string {
 	if r.Created {
 		return ", new"
 	}
 	return ""
 }
 
-func holder(h *Holder) string {
+func describeHolder(h *Holder) string {
 	switch {
-	case h.Ended == Forced:
+	case h.EndReason == ForceReleased:
 		return fmt.Sprintf("%s was forced out and may believe for %v more", h.Owner, h.ExpiresIn)
-	case h.Ended != NotEnded:
+	case h.EndReason != NotEnded:
 		return fmt.Sprintf("%s has ended and its place is taken for %v more", h.Owner, h.ExpiresIn)
 	}
 	return fmt.Sprintf("held by %s for %v, %v left", h.Owner, h.Held, h.ExpiresIn)
 }
 
-// happened lists the events of the last entry below what is already said.
-func (s *stage) happened(list []string) []string {
+// appendEvents appends descriptions of the last entry's events to list.
+func (s *scriptRunner) appendEvents(list []string) []string {
 	for i := range s.events {
 		e := &s.events[i]
 		text := fmt.Sprintf("* %s: %s %s", e.Name, e.Owner, e.Kind)
@@ -309,27 +309,27 @@ func (s *stage) happened(list []string) []string {
 				text += fmt.Sprintf(" after %v in line", e.Waited)
 			}
 		}
-		if e.Late > 0 {
-			text += fmt.Sprintf(", %v late", e.Late)
+		if e.ExpiryDelay > 0 {
+			text += fmt.Sprintf(", %v late", e.ExpiryDelay)
 		}
-		if e.Why != "" {
-			text += " because " + e.Why
+		if e.Message != "" {
+			text += " because " + e.Message
 		}
 		list = append(list, text)
 	}
 	return list
 }
 
-func (s *stage) show(kind, name string) ([]string, error) {
+func (s *scriptRunner) show(kind, name string) ([]string, error) {
 	space := map[string]Space{"lock": Locks, "election": Elections}[kind]
-	a := s.s.Answer(Query{Kind: QueryName, Space: space, Name: name})
+	a := s.s.Query(Query{Kind: QueryResource, Space: space, Name: name})
 	if a.Code != OK {
 		return nil, fmt.Errorf("%s", a.Code)
 	}
 	var list []string
 	for i := range a.Info.Holders {
 		h := &a.Info.Holders[i]
-		text := fmt.Sprintf("%s, token %d", holder(h), h.Token)
+		text := fmt.Sprintf("%s, token %d", describeHolder(h), h.Token)
 		if h.Value != "" {
 			text += ", value " + h.Value
 		}
@@ -342,7 +342,7 @@ func (s *stage) show(kind, name string) ([]string, error) {
 		list = []string{"free"}
 	}
 	if r := a.Info.Round; r != nil {
-		list = append(list, fmt.Sprintf("round %s: run %d by %s is %v, exit code %d", r.Name, r.Run, r.Owner, r.Outcome, r.Exit))
+		list = append(list, fmt.Sprintf("round %s: run %d by %s is %v, exit code %d", r.Name, r.Run, r.Owner, r.State, r.ExitCode))
 	}
 	return slices.Clip(list), nil
 }

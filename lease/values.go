@@ -5,48 +5,50 @@ import (
 	"fmt"
 )
 
-// A lock can have a small value under its name. It stays when the lock is released, so the next holder
-// can go on where the last one stopped. A write can depend on a grant: it counts only while that holds.
-// The log entry of the write decides this, so a former holder never writes late.
+// A lock can have a small value stored under its name. The value persists when the lock is released, so the next
+// holder can resume from the previous holder's checkpoint. A write can be fenced by a grant, in which case it
+// succeeds only while that grant is current. The check happens when the write's log entry is applied, so a delayed
+// write by a former holder never takes effect.
 
-// Write is a new value.
+// Write is a new value for a lock.
 type Write struct {
-	Data  string // any bytes
-	Flags uint64 // of Consul's API, not interpreted
-	Ends  bool   // OpAcquire only: the value is deleted when the grant ends, or the lease's lock delay begins
+	Data      string // arbitrary bytes
+	Flags     uint64 // opaque flags for the Consul API
+	Ephemeral bool   // OpAcquire only: delete the value when the grant ends or the lease's lock-delay starts
 }
 
-// stored is the value of a lock.
-type stored struct {
+// lockValue is the stored value of a lock.
+type lockValue struct {
 	data        string
 	flags       uint64
-	version     Version // greater than that of each earlier write of any value, also after a recovery
-	index       uint64  // log index of the last write, or of a later change of the lock; see dropName
+	version     Version // greater than that of any earlier write, even after a recovery
+	index       uint64  // log index of the last write or later change to the lock; see evictResource
 	createIndex uint64  // see StoredValue.CreateIndex
 	wall        int64
-	ends        Token  // the grant with which the value ends; 0 if it persists
-	account     string // API key with a quota that wrote it, or ""
+	grantToken  Token  // the grant that an ephemeral value is tied to; 0 if persistent
+	keyName     string // API key with a quota that wrote it, or ""
 }
 
-// storedOverhead is the size of a value without its name and data. Replicas must agree on it.
-const storedOverhead = 200
+// valueOverhead is the accounted size of a value, excluding its name and data. Replicas must agree on it.
+const valueOverhead = 200
 
-func (v *stored) bytes(name string) int { return storedOverhead + len(name) + len(v.data) }
+func (v *lockValue) bytes(name string) int { return valueOverhead + len(name) + len(v.data) }
 
-// ofLock reports whether the value needs room as a part of its lock, because it is small and ends with the
-// grant. So Consul's lock clients, which write such values, get their locks even if all other values are full.
-func (v *stored) ofLock() bool { return v.ends != 0 && len(v.data) <= MaxValueBytes }
+// chargedToLock reports whether the value counts toward the byte limit for locks instead of the one for values, which
+// is the case if it is small and ephemeral. Consul's lock clients write such values, and this lets them acquire locks
+// even when the value storage is full.
+func (v *lockValue) chargedToLock() bool { return v.grantToken != 0 && len(v.data) <= MaxValueBytes }
 
-// MaxStored returns the maximum number of bytes for all values. They have their own budget: when it is
-// full, locks are granted as before.
-func (s *Settings) MaxStored() int { return int(s.MaxBytes / 4) }
+// MaxTotalValueBytes returns the byte limit for all lock values. Values have their own budget, so locks are still
+// granted when it is exhausted.
+func (s *Settings) MaxTotalValueBytes() int { return int(s.MaxBytes / 4) }
 
 // store writes or deletes a value if the preconditions of the command hold.
-func (s *commands) store(c *Command) Result {
-	before, found := s.stored.Get(c.Name)
-	by := place{name: c.Name, via: s.nodeOf(c.Session)}
+func (s *applier) store(c *Command) Result {
+	before, found := s.values.Get(c.Name)
+	by := claim{name: c.Name, via: s.nodeOf(c.Session)}
 	if c.Token != 0 {
-		if by = s.grantWith(c.Name, c.Token); by.id == 0 {
+		if by = s.currentGrant(c.Name, c.Token); by.id == 0 {
 			return Result{Code: StaleToken, Param: "token"}
 		}
 	}
@@ -62,21 +64,21 @@ func (s *commands) store(c *Command) Result {
 		}
 		return Result{}
 	}
-	next := stored{ends: before.ends}
-	if rejected := s.mayStore(c, next.ends != 0); rejected.Code != OK {
+	next := lockValue{grantToken: before.grantToken}
+	if rejected := s.checkValueQuota(c, next.grantToken != 0); rejected.Code != OK {
 		return rejected
 	}
-	s.write(c, &by, &next)
+	s.writeValue(c, &by, &next)
 	return Result{Version: next.version}
 }
 
-// checkPreconditions compares IfIndex and IfVersion with the state. by is the writer's place, if the
-// command has a token.
+// checkPreconditions compares IfIndex and IfVersion with the state. by is the writer's claim if the command has a
+// token.
 //
-// A missing value has version 0, except for a holder during whose grant the value was deleted: that holder
-// must name the version of the deletion. Otherwise a delayed copy of its first write would match again and
-// resurrect the value (the ABA problem).
-func (s *view) checkPreconditions(c *Command, current *stored, by *place) Result {
+// A missing value has version 0, except for a holder during whose grant the value was deleted: that holder must
+// specify the version of the deletion. Otherwise a delayed copy of its first write would match again and resurrect
+// the value (the ABA problem).
+func (s *reader) checkPreconditions(c *Command, current *lockValue, by *claim) Result {
 	if c.IfIndex != nil && *c.IfIndex != s.IndexOf(Locks, c.Name) {
 		return Result{Code: ValueChanged, Param: "index", Version: current.version}
 	}
@@ -85,7 +87,7 @@ func (s *view) checkPreconditions(c *Command, current *stored, by *place) Result
 	}
 	version, detail := current.version, Detail(0)
 	if version == 0 && by.id != 0 {
-		if deletion := s.name(by.key()).deletionVersion; deletion > Version(by.token) {
+		if deletion := s.resource(by.key()).deletionVersion; deletion > Version(by.token) {
 			version, detail = deletion, DetailValueDeleted
 		}
 	}
@@ -95,202 +97,201 @@ func (s *view) checkPreconditions(c *Command, current *stored, by *place) Result
 	return Result{}
 }
 
-// recordDeletion gives a deletion its own version, and stores that in the lock and the election of the
-// name if they have a current grant. It returns 0 if neither has: nobody can then write with an earlier token.
-func (s *records) recordDeletion(name string) (version Version) {
+// recordDeletion assigns a version to a deletion and stores it in the lock and the election of that name, if they
+// have a current grant. It returns 0 if neither has one, because no write with an earlier token can succeed then.
+func (s *writer) recordDeletion(name string) (version Version) {
 	for _, space := range []Space{Locks, Elections} {
-		k := nameKey{space, name}
-		if n := s.name(k); s.hasCurrentGrant(k, &n) {
+		k := resourceKey{space, name}
+		if res := s.resource(k); s.hasCurrentGrant(k, &res) {
 			if version == 0 {
 				s.token++
 				version = Version(s.token)
 			}
-			n.deletionVersion = version
-			s.space(space).Set(name, n)
+			res.deletionVersion = version
+			s.resourcesIn(space).Set(name, res)
 		}
 	}
 	return version
 }
 
 // acquireAndStore acquires a lock, and then writes its value if the command has one.
-func (s *commands) acquireAndStore(c *Command) Result {
+func (s *applier) acquireAndStore(c *Command) Result {
 	if c.Write == nil {
 		return s.acquire(c)
 	}
-	if refused := s.mayStore(c, c.Write.Ends); refused.Code != OK {
-		return refused
+	if rejected := s.checkValueQuota(c, c.Write.Ephemeral); rejected.Code != OK {
+		return rejected
 	}
 	result := s.acquire(c)
 	if result.Code == OK {
-		by, next := s.grantWith(c.Name, result.Token), stored{}
-		if c.Write.Ends {
-			next.ends = result.Token
+		by, next := s.currentGrant(c.Name, result.Token), lockValue{}
+		if c.Write.Ephemeral {
+			next.grantToken = result.Token
 		}
-		s.write(c, &by, &next)
+		s.writeValue(c, &by, &next)
 		result.Version = next.version
 	}
 	return result
 }
 
-// grantWith returns the place that holds a lock, or leads the election of the same name, with a token. It
-// returns the zero value if that grant has ended.
-func (s *view) grantWith(name string, token Token) place {
+// currentGrant returns the claim that holds the named lock, or leads the election of the same name, with the given
+// token. It returns the zero value if that grant has ended.
+func (s *reader) currentGrant(name string, token Token) claim {
 	for _, space := range []Space{Locks, Elections} {
-		if p := s.holderWith(nameKey{space, name}, token); p.id != 0 && p.ended == NotEnded {
-			return p
+		if cl := s.holderByToken(resourceKey{space, name}, token); cl.id != 0 && cl.endReason == NotEnded {
+			return cl
 		}
 	}
-	return place{}
+	return claim{}
 }
 
-// mayStore refuses a write that exceeds the room for values, or for locks if it is a part of one. ends is true
-// if the value ends with a grant. An API key with a quota may use as much room as is left for all others, as in
-// full.
-func (s *commands) mayStore(c *Command, ends bool) Result {
-	next := stored{data: c.Write.Data}
-	if ends {
-		next.ends = s.token
+// checkValueQuota rejects a write that would exceed the byte limit for values, or the one for locks if the value is
+// charged to its lock. As in checkQuota, an API key with a quota may use no more bytes than remain free.
+func (s *applier) checkValueQuota(c *Command, ephemeral bool) Result {
+	next := lockValue{data: c.Write.Data}
+	if ephemeral {
+		next.grantToken = s.token
 	}
-	before, found := s.stored.Get(c.Name)
+	before, found := s.values.Get(c.Name)
 	size, replaced := next.bytes(c.Name), 0
-	if found && before.ofLock() == next.ofLock() {
+	if found && before.chargedToLock() == next.chargedToLock() {
 		replaced = before.bytes(c.Name)
 	}
-	most, all, mine := s.settings.MaxStored(), s.used.stored-replaced, s.storedOf[c.Account]
-	if before.account == c.Account {
-		mine -= replaced
+	limit, used, usedByKey := s.settings.MaxTotalValueBytes(), s.used.valueBytes-replaced, s.valueBytesByKey[c.KeyName]
+	if before.keyName == c.KeyName {
+		usedByKey -= replaced
 	}
 	switch {
-	case size <= replaced && (next.ofLock() || before.account == c.Account):
-	case next.ofLock():
+	case size <= replaced && (next.chargedToLock() || before.keyName == c.KeyName):
+	case next.chargedToLock():
 		if s.used.bytes+uint64(size-replaced) > s.settings.MaxBytes {
-			return Result{Code: TooManyLeases, Detail: DetailBytes, Max: s.settings.MaxBytes}
+			return Result{Code: TooManyLeases, Detail: DetailMaxBytes, Max: s.settings.MaxBytes}
 		}
-	case size > most-all:
-		return Result{Code: ValuesFull, Max: uint64(most)}
-	case c.Account != "" && mine+size > most-all:
-		return Result{Code: ValuesFull, Detail: DetailValuesOfKey} // waiting does not help, unlike for leases
+	case size > limit-used:
+		return Result{Code: ValuesFull, Max: uint64(limit)}
+	case c.KeyName != "" && usedByKey+size > limit-used:
+		return Result{Code: ValuesFull, Detail: DetailKeyValueBytes} // unlike with leases, waiting does not help
 	}
 	return Result{}
 }
 
-// write completes v from the command and stores it. by is the place of the writer.
-func (s *admission) write(c *Command, by *place, v *stored) {
-	if v.createIndex = s.dropValue(c.Name).createIndex; v.createIndex == 0 {
-		holder, _ := s.places.Get(s.tagged.first(nameKey{Locks, c.Name}))
+// writeValue fills in v from the command and stores it. by is the writer's claim.
+func (s *admission) writeValue(c *Command, by *claim, v *lockValue) {
+	if v.createIndex = s.removeValue(c.Name).createIndex; v.createIndex == 0 {
+		holder, _ := s.claims.Get(s.tagged.first(resourceKey{Locks, c.Name}))
 		v.createIndex = cmp.Or(holder.grantIndex, s.index)
 	}
 	s.token++
-	v.data, v.flags, v.account = c.Write.Data, c.Write.Flags, c.Account
+	v.data, v.flags, v.keyName = c.Write.Data, c.Write.Flags, c.KeyName
 	v.version, v.index, v.wall = Version(s.token), s.index, s.wall
-	s.stored.Set(c.Name, *v)
-	s.used.countValue(c.Name, v, s.storedOf, +1)
-	s.valueEvent(EventValueStored, by)
+	s.values.Set(c.Name, *v)
+	s.used.countValue(c.Name, v, s.valueBytesByKey, +1)
+	s.emitValueEvent(EventValueStored, by)
 }
 
-// endValue deletes the value that ends with the grant of a place.
-func (s *admission) endValue(p *place) {
-	if s.stored.Len() == 0 || p.space != Locks {
+// deleteEphemeralValue deletes the lock's value if it is tied to the grant of cl.
+func (s *admission) deleteEphemeralValue(cl *claim) {
+	if s.values.Len() == 0 || cl.space != Locks {
 		return
 	}
-	if v, _ := s.stored.Get(p.name); v.ends == p.token && v.ends != 0 {
-		s.deleteValue(p)
+	if v, _ := s.values.Get(cl.name); v.grantToken == cl.token && v.grantToken != 0 {
+		s.deleteValue(cl)
 	}
 }
 
 // deleteValue deletes an existing value, and returns the result of recordDeletion.
-func (s *admission) deleteValue(by *place) Version {
-	s.valueEvent(EventValueDeleted, by) // has the version and the size of the value
-	s.dropValue(by.name)
+func (s *admission) deleteValue(by *claim) Version {
+	s.emitValueEvent(EventValueDeleted, by) // first, so that the event has the value's version and size
+	s.removeValue(by.name)
 	return s.recordDeletion(by.name)
 }
 
-// valueEvent emits an event about the value of a lock. by is the place of the writer, or only has the
-// name. A write is recorded in the history only if the lock was used recently. A deletion always is,
-// because the value's row is gone and the index of the name must not go back.
-func (s *admission) valueEvent(kind EventKind, by *place) {
-	about := *by
-	about.space, about.value, about.ended, about.why = Locks, "", NotEnded, ""
-	e, k := s.emit(kind, &about), nameKey{Locks, by.name}
-	if n, known := s.space(Locks).Get(by.name); known || kind == EventValueDeleted {
-		s.appendHistory(&n, e)
-		s.setName(k, n)
+// emitValueEvent emits an event about a lock's value. by is the writer's claim, or a placeholder that only identifies
+// the lock. A write is recorded in the history only if the lock is in use or still retained. A deletion is always
+// recorded, because the value's row disappears and the resource's index must not decrease.
+func (s *admission) emitValueEvent(kind EventKind, by *claim) {
+	subject := *by
+	subject.space, subject.value, subject.endReason, subject.message = Locks, "", NotEnded, ""
+	e, k := s.emit(kind, &subject), resourceKey{Locks, by.name}
+	if res, known := s.resourcesIn(Locks).Get(by.name); known || kind == EventValueDeleted {
+		s.appendHistory(&res, e)
+		s.storeResource(k, res)
 	}
 }
 
-// dropValue removes the value of a lock and returns it. It returns the zero value if there is none.
-func (s *records) dropValue(name string) (v stored) {
-	if row := s.stored.Delete(name); row != "" {
-		v = s.stored.value(name, row)
-		s.used.countValue(name, &v, s.storedOf, -1)
+// removeValue removes the value of a lock and returns it. It returns the zero value if there is none.
+func (s *writer) removeValue(name string) (v lockValue) {
+	if row := s.values.Delete(name); row != "" {
+		v = s.values.decodeRow(name, row)
+		s.used.countValue(name, &v, s.valueBytesByKey, -1)
 	}
 	return v
 }
 
-// countValue adds a value to the totals and to those of API keys, or subtracts it if sign is -1.
-func (u *usage) countValue(name string, v *stored, of accounts[string], sign int) {
+// countValue adds a value to the totals and to its API key's usage, or subtracts it if sign is -1.
+func (u *usage) countValue(name string, v *lockValue, byKey keyUsage[string], sign int) {
 	size := sign * v.bytes(name)
-	if v.ofLock() {
-		u.bytes += uint64(size) // a negative size wraps around, and so subtracts
+	if v.chargedToLock() {
+		u.bytes += uint64(size) // a negative size wraps around, which subtracts
 		return
 	}
-	u.stored += size
-	of.add(v.account, size)
+	u.valueBytes += size
+	byKey.add(v.keyName, size)
 }
 
 // StoredValue describes the value of a lock.
 type StoredValue struct {
-	Data    string // only if the query asks for values
-	Size    int    // bytes of Data
+	Data    string // set only if Query.Values is true
+	Size    int    // length of the data in bytes
 	Flags   uint64
 	Version Version
-	Wall    int64 // of the last write, in Unix microseconds
+	Wall    int64 // time of the last write, in Unix microseconds
 	// CreateIndex is the log index of the first write since the last deletion. If the lock had a tagged
 	// holder then, it is the index of that grant.
 	CreateIndex uint64
-	Ends        bool // the value is deleted when the current grant ends
+	Ephemeral   bool // the value is deleted when the current grant ends
 }
 
-// valueOf returns the value of a lock, and the log index of its last write; nil if there is none.
-func (s *view) valueOf(k nameKey, withData bool) (*StoredValue, uint64) {
+// valueOf returns a lock's value and the log index of its last write, or nil if it has no value.
+func (s *reader) valueOf(k resourceKey, withData bool) (*StoredValue, uint64) {
 	if k.space != Locks {
 		return nil, 0
 	}
-	v, found := s.stored.Get(k.name)
+	v, found := s.values.Get(k.name)
 	if !found {
 		return nil, 0
 	}
-	shown := StoredValue{Size: len(v.data), Flags: v.flags, Version: v.version, Wall: v.wall,
-		CreateIndex: v.createIndex, Ends: v.ends != 0}
+	out := StoredValue{Size: len(v.data), Flags: v.flags, Version: v.version, Wall: v.wall,
+		CreateIndex: v.createIndex, Ephemeral: v.grantToken != 0}
 	if withData {
-		shown.Data = v.data
+		out.Data = v.data
 	}
-	return &shown, v.index
+	return &out, v.index
 }
 
-func (c *Command) checkStore() *Fault {
-	if c.Write != nil && c.Write.Ends {
-		return &Fault{Code: InvalidRequest, Param: "value"}
+func (c *Command) checkStore() *ValidationError {
+	if c.Write != nil && c.Write.Ephemeral {
+		return &ValidationError{Code: InvalidRequest, Param: "value"}
 	}
-	return cmp.Or(ValidName(c.Name), c.checkWrite(), accountRule.check(c.Account, wellFormed))
+	return cmp.Or(ValidateName(c.Name), c.checkWrite(), keyNameRule.check(c.KeyName, wellFormed))
 }
 
 // checkWrite checks the value of a command.
-func (c *Command) checkWrite() *Fault {
+func (c *Command) checkWrite() *ValidationError {
 	if c.Write == nil {
 		return nil
 	}
-	if c.Op == OpAcquire && (c.Space != Locks || c.Wait || len(c.More) > 0) {
-		return &Fault{Code: InvalidRequest, Param: "value"}
+	if c.Op == OpAcquire && (c.Space != Locks || c.Wait || len(c.ExtraNames) > 0) {
+		return &ValidationError{Code: InvalidRequest, Param: "value"}
 	}
-	return ValidData(c.Write.Data)
+	return ValidateLockValue(c.Write.Data)
 }
 
-// ValidData checks the size of a lock's value.
-func ValidData(data string) *Fault {
-	if len(data) > MaxDataBytes {
-		return &Fault{InvalidValue, "value", fmt.Sprintf("the value of a lock may have %d bytes, this one has %d",
-			MaxDataBytes, len(data))}
+// ValidateLockValue checks the size of a lock's value.
+func ValidateLockValue(data string) *ValidationError {
+	if len(data) > MaxLockValueBytes {
+		return &ValidationError{InvalidValue, "value", fmt.Sprintf("the value of a lock may have %d bytes, this one has %d",
+			MaxLockValueBytes, len(data))}
 	}
 	return nil
 }

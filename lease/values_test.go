@@ -11,100 +11,100 @@ func store(name, data string, options ...option) Command {
 	return with(Command{Op: OpStore, Name: name, Write: &Write{Data: data}}, options)
 }
 
-func erase(name string, options ...option) Command {
+func deleteValue(name string, options ...option) Command {
 	return with(Command{Op: OpStore, Name: name}, options)
 }
 
 func version(v Version) option { return func(c *Command) { c.IfVersion = &v } }
 
-func writes(data string, ends bool) option {
-	return func(c *Command) { c.Write = &Write{Data: data, Ends: ends} }
+func withWrite(data string, ends bool) option {
+	return func(c *Command) { c.Write = &Write{Data: data, Ephemeral: ends} }
 }
 
-func byKey(key string) option { return func(c *Command) { c.Account, c.Quota = key, 100 } }
+func byKey(key string) option { return func(c *Command) { c.KeyName, c.Quota = key, 100 } }
 
-// wantValue checks the value of a lock. Without data there must be none.
-func (r *rig) wantValue(name string, data ...string) *StoredValue {
+// wantValue checks the value of a lock. If data is omitted, the lock must have no value.
+func (r *fixture) wantValue(name string, data ...string) *StoredValue {
 	r.t.Helper()
 	r.restore()
-	v := r.s.Answer(Query{Kind: QueryName, Space: Locks, Name: name, Values: true}).Info.Stored
+	v := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: name, Values: true}).Info.Value
 	if (v != nil) != (len(data) == 1) || v != nil && (v.Data != data[0] || v.Size != len(data[0])) {
 		r.t.Fatalf("%s has the value %+v, want %q", name, v, data)
 	}
 	return v
 }
 
-func TestStore_FormerHolder_IsRefused(t *testing.T) {
-	r := newRig(t)
-	first := r.held(r.do(acquire("import", "a"))).Token
+func TestStore_FormerHolder_IsRejected(t *testing.T) {
+	r := newFixture(t)
+	first := r.wantHeld(r.do(acquire("import", "a"))).Token
 	r.want(r.do(store("import", "row 4", token(first))), OK)
-	r.pass(16 * time.Second) // a is paused, and its lease ends
+	r.tick(16 * time.Second) // a is paused, and its lease expires
 	r.want(r.do(store("import", "row 5", token(first))), StaleToken)
-	second := r.held(r.do(acquire("import", "b"))).Token
+	second := r.wantHeld(r.do(acquire("import", "b"))).Token
 	r.wantValue("import", "row 4")
 	r.want(r.do(store("import", "row 5", token(first))), StaleToken)
-	r.want(r.do(erase("import", token(first))), StaleToken)
+	r.want(r.do(deleteValue("import", token(first))), StaleToken)
 	r.want(r.do(store("import", "row 6", token(second))), OK)
 	r.do(release("import", "b"))
 	r.want(r.do(store("import", "row 7", token(second))), StaleToken)
 	r.wantValue("import", "row 6")
 }
 
-// The holder whose lease expires in the log entry of its write is refused too.
-func TestStore_LeaseExpiresInSameEntry_IsRefused(t *testing.T) {
-	r := newRig(t)
-	grant := r.held(r.do(acquire("import", "a"))).Token
-	r.later(15 * time.Second)
+// A write is also rejected if the holder's lease expires in the same log entry.
+func TestStore_LeaseExpiresInSameEntry_IsRejected(t *testing.T) {
+	r := newFixture(t)
+	grant := r.wantHeld(r.do(acquire("import", "a"))).Token
+	r.advance(15 * time.Second)
 	r.want(r.do(store("import", "row 5", token(grant))), StaleToken)
 }
 
-func TestStore_ForcedOutHolder_IsRefused(t *testing.T) {
-	r := newRig(t)
-	grant := r.held(r.do(acquire("import", "a"))).Token
-	r.do(force("import", grant))
+func TestStore_ForceReleasedHolder_IsRejected(t *testing.T) {
+	r := newFixture(t)
+	grant := r.wantHeld(r.do(acquire("import", "a"))).Token
+	r.do(forceRelease("import", grant))
 	r.want(r.do(store("import", "row 5", token(grant))), StaleToken)
 }
 
-func TestStore_Leader_Writes(t *testing.T) {
-	r := newRig(t)
-	term := r.held(r.do(campaign("import", "a"))).Token
+func TestStore_ElectionLeader_CanWrite(t *testing.T) {
+	r := newFixture(t)
+	term := r.wantHeld(r.do(campaign("import", "a"))).Token
 	r.want(r.do(store("import", "1", token(term))), OK)
 	r.wantValue("import", "1")
 }
 
-func TestStore_Version_DecidesBetweenWriters(t *testing.T) {
-	r := newRig(t)
+func TestStore_IfVersion_ComparesAndSwaps(t *testing.T) {
+	r := newFixture(t)
 	r.want(r.do(store("a", "1", version(7))), ValueChanged)
 	first := r.want(r.do(store("a", "1", version(0))), OK).Version
 	if got := r.want(r.do(store("a", "2", version(0))), ValueChanged); got.Version != first {
 		t.Errorf("the present version is %d, not %d", got.Version, first)
 	}
-	both := r.together(store("a", "2", version(first)), store("a", "3", version(first)))
+	both := r.doBatch(store("a", "2", version(first)), store("a", "3", version(first)))
 	r.want(both[0], OK)
 	r.want(both[1], ValueChanged)
 	r.wantValue("a", "2")
-	r.want(r.do(erase("a", version(first))), ValueChanged)
-	r.want(r.do(erase("a", version(both[0].Version))), OK)
-	r.want(r.do(erase("a")), OK) // again
+	r.want(r.do(deleteValue("a", version(first))), ValueChanged)
+	r.want(r.do(deleteValue("a", version(both[0].Version))), OK)
+	r.want(r.do(deleteValue("a")), OK) // retry
 	if again := r.want(r.do(store("a", "1")), OK).Version; again <= both[0].Version {
 		t.Errorf("version %d comes back after a deletion", again)
 	}
 }
 
-// A value that comes with an acquire ends with the grant, or stays, whatever ends the grant.
-func TestAcquire_WithValue_LastsAsLongAsAsked(t *testing.T) {
-	for name, end := range map[string]func(*rig, Token){
-		"released": func(r *rig, _ Token) { r.do(release("leader", "a")) },
-		"expired":  func(r *rig, _ Token) { r.pass(15 * time.Second) },
-		"revoked":  func(r *rig, _ Token) { r.do(onLease(OpRevokeLease, "a")) },
-		"forced":   func(r *rig, t Token) { r.do(force("leader", t)); r.pass(15 * time.Second) },
-		"at once":  func(r *rig, t Token) { r.do(force("leader", t, immediate)) },
+// A value written by an acquire is either ephemeral or persistent, however the grant ends.
+func TestAcquire_WithValue_IsEphemeralOrPersistent(t *testing.T) {
+	for name, end := range map[string]func(*fixture, Token){
+		"released": func(r *fixture, _ Token) { r.do(release("leader", "a")) },
+		"expired":  func(r *fixture, _ Token) { r.tick(15 * time.Second) },
+		"revoked":  func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) },
+		"forced":   func(r *fixture, t Token) { r.do(forceRelease("leader", t)); r.tick(15 * time.Second) },
+		"at once":  func(r *fixture, t Token) { r.do(forceRelease("leader", t, immediate)) },
 	} {
 		for _, ends := range []bool{false, true} {
-			r := newRig(t)
-			grant := r.held(r.do(acquire("leader", "a", writes("pg1", ends)))).Token
-			r.want(r.do(acquire("leader", "b", writes("pg2", ends))), LockHeld)
-			r.held(r.do(acquire("leader", "a", writes("pg1 again", ends))))
+			r := newFixture(t)
+			grant := r.wantHeld(r.do(acquire("leader", "a", withWrite("pg1", ends)))).Token
+			r.want(r.do(acquire("leader", "b", withWrite("pg2", ends))), LockHeld)
+			r.wantHeld(r.do(acquire("leader", "a", withWrite("pg1 again", ends))))
 			r.want(r.do(store("leader", "by another")), OK)
 			r.wantValue("leader", "by another")
 			end(r, grant)
@@ -114,24 +114,24 @@ func TestAcquire_WithValue_LastsAsLongAsAsked(t *testing.T) {
 			} else {
 				r.wantValue("leader", "by another")
 			}
-			r.held(r.do(acquire("leader", "b")))
+			r.wantHeld(r.do(acquire("leader", "b")))
 		}
 	}
 }
 
-// The place of a forced grant stays taken for a while. A value that others write meanwhile does not end with it.
-func TestStore_AfterForcedEnd_ValueStays(t *testing.T) {
-	r := newRig(t)
-	grant := r.held(r.do(acquire("leader", "a", writes("pg1", true)))).Token
-	r.do(force("leader", grant))
+// A revoked claim remains for a while. A value that others write in the meantime is not deleted with it.
+func TestStore_AfterForceRelease_ValuePersists(t *testing.T) {
+	r := newFixture(t)
+	grant := r.wantHeld(r.do(acquire("leader", "a", withWrite("pg1", true)))).Token
+	r.do(forceRelease("leader", grant))
 	r.want(r.do(store("leader", "by another")), OK)
-	r.pass(15 * time.Second)
-	r.held(r.do(acquire("leader", "b")))
+	r.tick(15 * time.Second)
+	r.wantHeld(r.do(acquire("leader", "b")))
 	r.wantValue("leader", "by another")
 }
 
-func TestStore_NoRoom_LocksAreGranted(t *testing.T) {
-	r := newRig(t, func(s *Settings) { s.MaxBytes = 4 * 100_000 })
+func TestStore_ValuesFull_LocksAreStillGranted(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * 100_000 })
 	data := strings.Repeat("x", 30_000)
 	for _, name := range []string{"a", "b", "c"} {
 		r.want(r.do(store(name, data)), OK)
@@ -139,60 +139,60 @@ func TestStore_NoRoom_LocksAreGranted(t *testing.T) {
 	if got := r.want(r.do(store("d", data)), ValuesFull); got.Max != 100_000 {
 		t.Errorf("%+v", got)
 	}
-	r.want(r.do(acquire("d", "x", writes(data, true))), ValuesFull)
-	r.held(r.do(acquire("d", "x")))
-	r.held(r.do(acquire("vault", "v", writes("the address of a server", true))))
+	r.want(r.do(acquire("d", "x", withWrite(data, true))), ValuesFull)
+	r.wantHeld(r.do(acquire("d", "x")))
+	r.wantHeld(r.do(acquire("vault", "v", withWrite("the address of a server", true))))
 	r.wantValue("vault", "the address of a server")
 	r.do(release("vault", "v"))
 	r.want(r.do(store("a", data)), OK)
-	r.want(r.do(erase("a")), OK)
+	r.want(r.do(deleteValue("a")), OK)
 	r.want(r.do(store("d", data)), OK)
-	r.want(r.do(store("d", strings.Repeat("x", MaxDataBytes+1))), InvalidValue)
+	r.want(r.do(store("d", strings.Repeat("x", MaxLockValueBytes+1))), InvalidValue)
 }
 
-func TestStore_KeyWithQuota_LeavesRoomForOthers(t *testing.T) {
-	r := newRig(t, func(s *Settings) { s.MaxBytes = 4 * 100_000 })
+func TestStore_KeyWithQuota_CannotExhaustStorage(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * 100_000 })
 	data := strings.Repeat("x", 24_000)
 	r.want(r.do(store("a", data, byKey("web"))), OK)
 	r.want(r.do(store("b", data, byKey("web"))), OK)
-	if got := r.want(r.do(store("c", data, byKey("web"))), ValuesFull); got.Detail != DetailValuesOfKey {
+	if got := r.want(r.do(store("c", data, byKey("web"))), ValuesFull); got.Detail != DetailKeyValueBytes {
 		t.Errorf("%+v", got)
 	}
 	r.want(r.do(store("b", data, byKey("web"))), OK)
 	r.want(r.do(store("c", data, byKey("jobs"))), OK)
-	r.want(r.do(store("b", data)), OK) // now nobody's
-	r.want(r.do(erase("a")), OK)
+	r.want(r.do(store("b", data)), OK) // no longer charged to any key
+	r.want(r.do(deleteValue("a")), OK)
 	r.want(r.do(store("a", "x", byKey("web"))), OK)
 	r.restore()
 }
 
-// A job that saves its progress often leaves the history of its lock readable.
+// A job that checkpoints often must not flood the history of its lock.
 func TestHistory_ManyWrites_KeepsGrants(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for _, l := range []string{"a", "b", "c"} {
-		grant := r.held(r.do(acquire("import", l, owner("o")))).Token
+		grant := r.wantHeld(r.do(acquire("import", l, owner("o")))).Token
 		for range 2 * HistoryLength {
 			r.do(store("import", "row", token(grant)))
 		}
 		r.do(release("import", l))
 	}
-	answer, kinds := r.s.Answer(Query{Kind: QueryHistory, Space: Locks, Name: "import"}), map[EventKind]int{}
+	answer, kinds := r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "import"}), map[EventKind]int{}
 	for _, e := range answer.History {
 		kinds[e.Kind]++
 		if e.Kind == EventValueStored && (e.Version == 0 || e.Size != 3 || e.Owner != "o") {
 			t.Errorf("%+v", e)
 		}
 	}
-	if kinds[EventGranted] != 3 || kinds[EventReleased] != 3 || kinds[EventValueStored] < 3 || len(answer.Notable) > 0 {
-		t.Errorf("%v, notable %v", kinds, answer.Notable)
+	if kinds[EventGranted] != 3 || kinds[EventReleased] != 3 || kinds[EventValueStored] < 3 || len(answer.Abnormal) > 0 {
+		t.Errorf("%v, notable %v", kinds, answer.Abnormal)
 	}
 }
 
-// A list of values changes when a value does, and when a lock that has one changes hands.
-func TestQueryNames_Values_TellsLastChange(t *testing.T) {
-	r := newRig(t)
-	list := func() (Answer, uint64) {
-		a := r.s.Answer(Query{Kind: QueryNames, Space: Locks, Prefix: "sem:", Limit: 9, Values: true})
+// A list of values changes when a value changes, and when a lock that has one gets a new holder.
+func TestQueryList_Values_ReportsLastChange(t *testing.T) {
+	r := newFixture(t)
+	list := func() (QueryResult, uint64) {
+		a := r.s.Query(Query{Kind: QueryList, Space: Locks, Prefix: "sem:", Limit: 9, Values: true})
 		last, waits := a.LastChange()
 		if !waits || last != r.s.IndexOf(Locks, "") {
 			t.Errorf("last change %d, %v, index %d", last, waits, r.s.IndexOf(Locks, ""))
@@ -203,7 +203,7 @@ func TestQueryNames_Values_TellsLastChange(t *testing.T) {
 	for _, change := range []Command{store("sem:a", "1"), acquire("sem:a", "x")} {
 		r.do(change)
 		a, now := list()
-		if now <= before || len(a.Infos) != 1 || a.Infos[0].Stored.Data != "1" {
+		if now <= before || len(a.Infos) != 1 || a.Infos[0].Value.Data != "1" {
 			t.Errorf("operation %d: last change %d after %d, %+v", change.Op, now, before, a.Infos)
 		}
 		before = now
@@ -213,24 +213,24 @@ func TestQueryNames_Values_TellsLastChange(t *testing.T) {
 		t.Errorf("a lock without a value changes the list")
 	}
 	r.do(release("sem:a", "x"))
-	r.do(erase("sem:a"))
+	r.do(deleteValue("sem:a"))
 	if a, now := list(); now <= before || len(a.Infos) != 0 {
 		t.Errorf("last change %d after %d, %+v", now, before, a.Infos)
 	}
 }
 
-// A value that ends with its grant has room with the locks, whoever writes it.
-func TestStore_EndsWithGrant_NeedsRoomOfLocks(t *testing.T) {
-	r := newRig(t, func(s *Settings) { s.MaxBytes = 4 * 4_000 })
+// An ephemeral value counts toward the byte limit for locks, whoever writes it.
+func TestStore_EphemeralValue_IsChargedToLocks(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * 4_000 })
 	data := strings.Repeat("x", 500)
-	r.held(r.do(acquire("leader", "a", writes("pg1", true))))
+	r.wantHeld(r.do(acquire("leader", "a", withWrite("pg1", true))))
 	r.want(r.do(store("full", strings.Repeat("x", 3_700))), OK)
 	r.want(r.do(store("config", data)), ValuesFull)
 	r.want(r.do(store("leader", data)), OK)
 
 	for i := 0; r.do(acquire(fmt.Sprint("lock", i), fmt.Sprint("l", i))).Code == OK; i++ {
 	}
-	r.held(r.do(acquire("leader", "a", writes(data, true)))) // takes no more room
+	r.wantHeld(r.do(acquire("leader", "a", withWrite(data, true)))) // needs no additional space
 	r.want(r.do(store("leader", strings.Repeat("x", MaxValueBytes))), TooManyLeases)
 	r.wantValue("leader", data)
 }
@@ -248,18 +248,18 @@ func TestStore_DelayedFirstWrite_DoesNotResurrectValue(t *testing.T) {
 		"holder of a shared lock":   {acquire("job", "a", shared), true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, func(s *Settings) { s.MaxFree = 1 })
-			held := token(r.held(r.do(c.grant)).Token)
+			r := newFixture(t, func(s *Settings) { s.MaxIdle = 1 })
+			held := token(r.wantHeld(r.do(c.grant)).Token)
 			first := store("job", "row 500", held, version(0))
 			if c.wrote {
 				r.want(r.do(first), OK)
 			}
-			deletion := erase("job", held)
+			deletion := deleteValue("job", held)
 			if c.byOther {
-				deletion = erase("job")
+				deletion = deleteValue("job")
 			}
 			deleted := r.want(r.do(deletion), OK).Version
-			r.useNames(2)
+			r.churnResources(2)
 			r.restore()
 			if got := r.want(r.do(first), ValueChanged); got.Version != deleted || got.Detail != DetailValueDeleted {
 				t.Errorf("got %+v, want the version of the deletion, %d", got, deleted)
@@ -271,16 +271,16 @@ func TestStore_DelayedFirstWrite_DoesNotResurrectValue(t *testing.T) {
 }
 
 func TestStore_DeletedUnderEarlierGrant_HasVersionZero(t *testing.T) {
-	r := newRig(t)
-	r.do(erase("job", token(r.held(r.do(acquire("job", "a"))).Token)))
+	r := newFixture(t)
+	r.do(deleteValue("job", token(r.wantHeld(r.do(acquire("job", "a"))).Token)))
 	r.want(r.do(store("job", "without a token", version(0))), OK)
-	r.do(erase("job"))
+	r.do(deleteValue("job"))
 	r.do(release("job", "a"))
-	r.want(r.do(store("job", "1", token(r.held(r.do(acquire("job", "b"))).Token), version(0))), OK)
+	r.want(r.do(store("job", "1", token(r.wantHeld(r.do(acquire("job", "b"))).Token), version(0))), OK)
 }
 
-// useNames acquires and releases n other locks, which evicts older free names.
-func (r *rig) useNames(n int) {
+// churnResources acquires and releases n other locks, which evicts older idle resources.
+func (r *fixture) churnResources(n int) {
 	for range n {
 		name := fmt.Sprint("other-", r.index)
 		r.do(acquire(name, name))
@@ -288,12 +288,12 @@ func (r *rig) useNames(n int) {
 	}
 }
 
-// A blocking query compares indexes, so it would miss a change if the index went back.
-func TestIndexOf_LockWithValue_NeverGoesBack(t *testing.T) {
-	r := newRig(t, func(s *Settings) { s.MaxFree = 1 })
+// A blocking query compares indexes, so it would miss a change if the index decreased.
+func TestIndexOf_LockWithValue_IsMonotonic(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxIdle = 1 })
 	last := uint64(0)
-	for _, c := range []Command{store("job", "1"), acquire("job", "a"), release("job", "a"), erase("job")} {
-		r.useNames(2)
+	for _, c := range []Command{store("job", "1"), acquire("job", "a"), release("job", "a"), deleteValue("job")} {
+		r.churnResources(2)
 		if got := r.s.IndexOf(Locks, "job"); got != last {
 			t.Errorf("index %d after other names were used, want %d", got, last)
 		}
@@ -305,7 +305,7 @@ func TestIndexOf_LockWithValue_NeverGoesBack(t *testing.T) {
 }
 
 func TestStore_AfterLeaderWithWrongClock_HasCorrectTime(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	correct := r.wall
 	r.wall += (365 * 24 * time.Hour).Microseconds()
 	r.apply()
@@ -316,15 +316,15 @@ func TestStore_AfterLeaderWithWrongClock_HasCorrectTime(t *testing.T) {
 	}
 }
 
-func TestQueryNames_Tagged_PagesThroughValuesAndHolders(t *testing.T) {
-	r := newRig(t)
-	r.together(store("a", "1"), acquire("b", "1", value("tag")), store("c", "1"), acquire("c", "2", value("tag")),
+func TestQueryList_Tagged_PagesThroughValuesAndHolders(t *testing.T) {
+	r := newFixture(t)
+	r.doBatch(store("a", "1"), acquire("b", "1", value("tag")), store("c", "1"), acquire("c", "2", value("tag")),
 		acquire("d", "3"), acquire("e", "4", value("tag")), campaign("f", "5", value("address")), store("g", "1"))
-	r.do(force("e", r.held(r.do(acquire("e", "4", value("tag")))).Token))
+	r.do(forceRelease("e", r.wantHeld(r.do(acquire("e", "4", value("tag")))).Token))
 	r.restore()
 	var got []string
-	for q := (Query{Kind: QueryNames, Space: Locks, Limit: 1, Values: true, Tagged: true}); ; {
-		page := r.s.Answer(q)
+	for q := (Query{Kind: QueryList, Space: Locks, Limit: 1, Values: true, Tagged: true}); ; {
+		page := r.s.Query(q)
 		got = append(got, page.Infos[0].Name)
 		if q.After = page.Next; q.After == "" {
 			break
@@ -336,34 +336,34 @@ func TestQueryNames_Tagged_PagesThroughValuesAndHolders(t *testing.T) {
 }
 
 // The leader of the election with the same name outlives the grant whose end deletes the value.
-func TestStore_ValueEndsWithAnotherGrant_DelayedWriteIsRejected(t *testing.T) {
-	r := newRig(t)
-	first := store("job", "row 1", token(r.held(r.do(campaign("job", "leader"))).Token), version(0))
+func TestStore_DeletedWithOtherGrant_RejectsDelayedWrite(t *testing.T) {
+	r := newFixture(t)
+	first := store("job", "row 1", token(r.wantHeld(r.do(campaign("job", "leader"))).Token), version(0))
 	r.want(r.do(first), OK)
-	r.held(r.do(acquire("job", "a", writes("ephemeral", true))))
+	r.wantHeld(r.do(acquire("job", "a", withWrite("ephemeral", true))))
 	r.do(release("job", "a"))
 	r.want(r.do(first), ValueChanged)
 }
 
-func TestLockDelay_Begins_DeletesEphemeralValuesAndKeepsLocksClosed(t *testing.T) {
-	r := newRig(t)
+func TestLockDelay_Starts_DeletesEphemeralValuesAndBlocksLocks(t *testing.T) {
+	r := newFixture(t)
 	r.want(r.do(create("s", func(c *Command) { c.LockDelay = 15 * time.Second })), InvalidTTL)
 	r.want(r.do(create("s", func(c *Command) { c.LockDelay = 5 * time.Second })), OK)
-	r.together(acquire("alive", "s", writes("yes", true)), acquire("config", "s", writes("kept", false)))
-	r.pass(9 * time.Second)
+	r.doBatch(acquire("alive", "s", withWrite("yes", true)), acquire("config", "s", withWrite("kept", false)))
+	r.tick(9 * time.Second)
 	r.want(r.do(onLease(OpRenewLease, "s")), OK)
-	r.pass(10*time.Second - 1)
+	r.tick(10*time.Second - 1)
 	r.wantValue("alive", "yes")
 	if next, _ := r.s.NextDeadline(); next != r.now+1 {
 		t.Errorf("next deadline in %v", next.Sub(r.now))
 	}
-	r.pass(1)
+	r.tick(1)
 	r.wantValue("alive")
 	r.wantValue("config", "kept")
 	r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded)
 	r.want(r.do(acquire("alive", "next")), LockHeld)
 	r.want(r.do(store("alive", "by another")), OK)
-	r.pass(5 * time.Second)
-	r.held(r.do(acquire("alive", "next")))
+	r.tick(5 * time.Second)
+	r.wantHeld(r.do(acquire("alive", "next")))
 	r.wantValue("alive", "by another")
 }

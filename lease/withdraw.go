@@ -6,216 +6,213 @@ import (
 	"slices"
 )
 
-// AttemptThrough returns the ID of an attempt, made from a random number. Its upper half is a hash
-// of the sidecar's name.
-func AttemptThrough(sidecar string, random uint64) uint64 {
+// NewAttemptID builds an attempt ID from a random number. The upper half of the ID is a hash of the sidecar's name.
+func NewAttemptID(sidecar string, random uint64) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(sidecar)))<<32 | random&math.MaxUint32
 }
 
-// callerAttempt is one request of a caller for a place. It exists until it is withdrawn.
-type callerAttempt struct {
-	id   uint64 // random
-	told bool   // an answer to it may have said that the lease holds
-	left bool   // its sidecar has closed the connection, and the client may resume the hold
+// acquireAttempt is one acquire request attached to a claim. It remains attached until it is withdrawn.
+type acquireAttempt struct {
+	id       uint64 // random
+	notified bool   // a response to this attempt may have reported the grant
+	detached bool   // the sidecar closed the connection, and the client may resume the hold
 }
 
-func (p *place) find(id uint64) int {
-	return slices.IndexFunc(p.attempts, func(a callerAttempt) bool { return a.id == id })
+func (cl *claim) attemptIndex(id uint64) int {
+	return slices.IndexFunc(cl.attempts, func(a acquireAttempt) bool { return a.id == id })
 }
 
-// attach adds an attempt to a place. holds is true if the answer reports a grant. An attempt
-// without an ID is never withdrawn, so the place itself records the report.
+// attach adds an attempt to a claim. granted is true if the response reports a grant. An attempt without an ID is
+// never withdrawn, so its notification is recorded on the claim itself.
 //
-// The place is given up when its set of attempts is empty, and not when the newest attempt ends.
-// The log may order a caller's second attempt before its first.
-func (p *place) attach(id uint64, holds bool) {
-	if id == 0 || p.find(id) >= 0 {
-		p.tell(id, holds)
+// The claim is abandoned when its set of attempts becomes empty, rather than when the newest attempt is withdrawn,
+// because the log may order a caller's second attempt before its first.
+func (cl *claim) attach(id uint64, granted bool) {
+	if id == 0 || cl.attemptIndex(id) >= 0 {
+		cl.markNotified(id, granted)
 		return
 	}
-	if len(p.attempts) >= MaxAttempts {
-		p.told = p.told || p.attempts[0].told
-		p.attempts = p.attempts[1:]
+	if len(cl.attempts) >= MaxAttempts {
+		cl.notified = cl.notified || cl.attempts[0].notified
+		cl.attempts = cl.attempts[1:]
 	}
-	p.attempts = append(p.attempts[:len(p.attempts):len(p.attempts)], callerAttempt{id: id, told: holds})
+	cl.attempts = append(cl.attempts[:len(cl.attempts):len(cl.attempts)], acquireAttempt{id: id, notified: granted})
 }
 
-// tell records that an answer reports a grant. If the attempt is not attached, the place itself
-// records that.
-func (p *place) tell(id uint64, holds bool) {
-	switch i := p.find(id); {
-	case holds && i >= 0:
-		p.attempts[i].told = true
-	case holds:
-		p.told = true
+// markNotified records that a response reports the grant, if granted is true. If the attempt is not attached, the
+// notification is recorded on the claim itself.
+func (cl *claim) markNotified(id uint64, granted bool) {
+	switch i := cl.attemptIndex(id); {
+	case granted && i >= 0:
+		cl.attempts[i].notified = true
+	case granted:
+		cl.notified = true
 	}
 }
 
-// toldTo reports whether the grant was reported to an attempt, or to the place itself if that has no
-// such attempt.
-func (p *place) toldTo(id uint64) bool {
-	if i := p.find(id); i >= 0 {
-		return p.attempts[i].told
+// wasNotified reports whether the grant was reported to the given attempt. If the attempt is not attached, it returns
+// the claim's own notified flag.
+func (cl *claim) wasNotified(id uint64) bool {
+	if i := cl.attemptIndex(id); i >= 0 {
+		return cl.attempts[i].notified
 	}
-	return p.told
+	return cl.notified
 }
 
-// heard reports whether any caller may have been told of the grant and may rely on it.
-func (p *place) heard() bool {
-	return p.told || slices.ContainsFunc(p.attempts, func(a callerAttempt) bool { return a.told })
+// anyNotified reports whether any caller may have been notified of the grant and may therefore rely on it.
+func (cl *claim) anyNotified() bool {
+	return cl.notified || slices.ContainsFunc(cl.attempts, func(a acquireAttempt) bool { return a.notified })
 }
 
-// lastsUntil returns the time at which the place ends if nobody renews it. r is its lease.
-func (p *place) lastsUntil(r *record) Time {
-	if p.until > 0 {
-		return min(p.until, r.deadline)
+// effectiveDeadline returns the time at which the claim expires unless it is renewed. r is its lease.
+func (cl *claim) effectiveDeadline(r *leaseRecord) Time {
+	if cl.expiresAt > 0 {
+		return min(cl.expiresAt, r.deadline)
 	}
 	return r.deadline
 }
 
-// An attempt to acquire ends in one of three ways, and each is an operation:
+// An acquire attempt is withdrawn by one of three operations:
 //
-//	endWait     the wait is over; the caller is connected and gets the answer
+//	endWait     the wait timed out; the caller is connected and receives the response
 //	disconnect  the caller has disconnected
 //	detach      the sidecar has closed the connection; the caller may resume its hold
 //
-// Only disconnect can undo a grant, because only then the sidecar knows whether the caller was told
-// of it. While a wait ends, a renewal can learn of the grant and tell the caller.
+// Only disconnect can undo a grant, because only then does the sidecar know whether the caller was notified of it.
+// While a wait is timing out, a concurrent renewal can observe the grant and notify the caller.
 
-// endWait ends a caller's attempt to acquire, with all its earlier attempts. If the lease holds the
-// name by now, the caller gets the grant. WaitTimeout means that the lease has left the queue. A
-// result with the standing Waiting means that the place belongs to a later attempt of the caller.
-func (s *commands) endWait(c *Command) Result {
-	r, p, refused, found := s.attempted(c)
-	i := p.find(c.Attempt)
+// endWait withdraws a caller's attempt along with all its earlier attempts. If the lease has been granted the
+// resource in the meantime, the caller receives the grant. The code WaitTimeout means that the lease was dequeued. A
+// result with the state Waiting means that the claim now belongs to a later attempt by the caller.
+func (s *applier) endWait(c *Command) Result {
+	r, cl, rejected, found := s.lookupAttempt(c)
+	i := cl.attemptIndex(c.Attempt)
 	switch {
 	case !found:
-		return refused
-	case i >= 0 && p.standing() == Holding:
-		return s.attend(c, r, p)
-	case i < 0 || i+1 < len(p.attempts):
-		p.attempts = p.attempts[i+1:]
-		s.places.Set(p.id, p)
-		return Result{Lease: r.id, Standing: Waiting}
+		return rejected
+	case i >= 0 && cl.state() == Holding:
+		return s.attachAndRenew(c, r, cl)
+	case i < 0 || i+1 < len(cl.attempts):
+		cl.attempts = cl.attempts[i+1:]
+		s.claims.Set(cl.id, cl)
+		return Result{Lease: r.id, State: Waiting}
 	}
-	k, nameIndex := s.blocking(s.boundTo(&p))
-	s.giveUp(r, p, WaitOver)
-	refused = s.refusal(k, nameIndex)
-	refused.Code = WaitTimeout
-	return refused
+	k, nameIndex := s.blockingResource(s.siblings(&cl))
+	s.abandonClaim(r, cl, WaitTimedOut)
+	rejected = s.lockHeldResult(k, nameIndex)
+	rejected.Code = WaitTimeout
+	return rejected
 }
 
-// attempted returns the lease and the place that an attempt was for. If the lease has no such place,
-// it returns the refusal.
-func (s *commands) attempted(c *Command) (r record, p place, refused Result, found bool) {
+// lookupAttempt returns the lease and the claim that an attempt targets, or a rejection if the lease has no such
+// claim.
+func (s *applier) lookupAttempt(c *Command) (r leaseRecord, cl claim, rejected Result, found bool) {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		return r, p, s.over(&r.end), false
+		return r, cl, s.leaseEndedResult(&r.end), false
 	}
-	if p, found = s.placeAt(&r, nameKey{c.Space, c.Name}); !found {
-		refused = s.elsewhere(&r, c)
+	if cl, found = s.findClaim(&r, resourceKey{c.Space, c.Name}); !found {
+		rejected = s.notHolderResult(&r, c)
 	}
-	return r, p, refused, found
+	return r, cl, rejected, found
 }
 
-// disconnect ends the attempt of a caller that has disconnected. If no other caller may rely on the
-// place, the lease gives it up. If the caller was not told of the grant, that is as if the request
-// had never been made.
-func (s *commands) disconnect(c *Command) Result {
-	r, p, refused, _ := s.attempted(c)
-	i := p.find(c.Attempt)
+// disconnect withdraws the attempt of a caller that has disconnected. The claim is removed unless another caller may
+// rely on it. If the caller was not notified of the grant, the effect is as if the request had never been made.
+func (s *applier) disconnect(c *Command) Result {
+	r, cl, rejected, _ := s.lookupAttempt(c)
+	i := cl.attemptIndex(c.Attempt)
 	if i < 0 {
-		if !c.Told {
-			s.disown(c)
+		if !c.GrantDelivered {
+			s.detachFromRevoked(c)
 		}
-		return refused
+		return rejected
 	}
-	holding := p.standing() == Holding
-	earlier := slices.DeleteFunc(p.attempts[:i], func(a callerAttempt) bool {
-		return a.left && c.Told || c.replaces(a.id, holding) // a client that was told has resumed the hold
+	holding := cl.state() == Holding
+	earlier := slices.DeleteFunc(cl.attempts[:i], func(a acquireAttempt) bool {
+		return a.detached && c.GrantDelivered || c.supersedes(a.id, holding) // a notified client has resumed the hold
 	})
-	p.attempts = append(earlier, p.attempts[i+1:]...)
-	others := len(p.attempts) > 0 || holding && !c.Told && p.told
-	p.told = p.told || holding && c.Told
-	s.places.Set(p.id, p)
+	cl.attempts = append(earlier, cl.attempts[i+1:]...)
+	stillNeeded := len(cl.attempts) > 0 || holding && !c.GrantDelivered && cl.notified
+	cl.notified = cl.notified || holding && c.GrantDelivered
+	s.claims.Set(cl.id, cl)
 	switch {
-	case others:
-		s.unclaim(&r, &p)
-	case holding && c.Told && !r.explicit:
+	case stillNeeded:
+		s.shortenUndeliveredGrant(&r, &cl)
+	case holding && c.GrantDelivered && !r.explicit:
 		s.endLease(r, Disconnected, "")
 	default:
-		s.giveUp(r, p, Disconnected)
+		s.abandonClaim(r, cl, Disconnected)
 	}
 	return Result{}
 }
 
-// replaces reports whether a caller that has disconnected also ends an attempt that precedes its own
-// in the log.
-func (c *Command) replaces(earlier uint64, holding bool) bool {
+// supersedes reports whether a disconnect also withdraws an attempt that precedes its own in the log.
+func (c *Command) supersedes(earlier uint64, holding bool) bool {
 	switch {
-	case !c.Latest: // the attempt that precedes in the log may be a later one of the caller
+	case !c.SupersedesEarlier: // the preceding attempt may actually be the caller's later one
 		return false
-	case holding && !c.Told: // the earlier attempt may have been told of the grant
+	case holding && !c.GrantDelivered: // the earlier attempt may have been notified of the grant
 		return false
 	}
-	// Attempts through the same sidecar end, because a sidecar that has crashed since never
-	// withdraws them. An attempt through another sidecar may still be in use.
+	// Withdraw attempts made through the same sidecar, because it would never withdraw them itself if it has crashed
+	// since. An attempt through another sidecar may still be in use.
 	return earlier>>32 == c.Attempt>>32
 }
 
-// giveUp removes a place, and an implicit lease with it, as if it had never been made.
-func (s *commands) giveUp(r record, p place, reason EndReason) {
-	for _, q := range s.boundTo(&p) {
-		s.leavePlace(&r, q, reason, "")
+// abandonClaim removes a claim, and its lease if that is implicit, as if the request had never been made.
+func (s *applier) abandonClaim(r leaseRecord, cl claim, reason EndReason) {
+	for _, sibling := range s.siblings(&cl) {
+		s.endClaim(&r, sibling, reason, "")
 	}
 	if !r.explicit {
-		s.dropLease(&r)
+		s.deleteLease(&r)
 	}
 }
 
-// detach ends an attempt whose connection the sidecar has closed. The caller may resume: a waiter
-// keeps its turn, and a holder that was told of its grant relies on it until it resumes the hold.
-func (s *commands) detach(c *Command) Result {
-	r, p, refused, _ := s.attempted(c)
-	i := p.find(c.Attempt)
+// detach withdraws an attempt whose connection the sidecar has closed. The caller may resume: a waiter keeps its
+// position in the queue, and a holder that was notified of its grant keeps relying on it until it resumes the hold.
+func (s *applier) detach(c *Command) Result {
+	r, cl, rejected, _ := s.lookupAttempt(c)
+	i := cl.attemptIndex(c.Attempt)
 	if i < 0 {
-		return refused
+		return rejected
 	}
-	left := p.attempts[i]
-	p.attempts = slices.Delete(p.attempts, i, i+1)
-	if left.told { // only an attempt after it resumes the hold
-		left.left = true
-		p.attempts = append(p.attempts, left)
+	detached := cl.attempts[i]
+	cl.attempts = slices.Delete(cl.attempts, i, i+1)
+	if detached.notified { // move it to the end, so that only a later attempt resumes the hold
+		detached.detached = true
+		cl.attempts = append(cl.attempts, detached)
 	}
-	s.places.Set(p.id, p)
-	s.unclaim(&r, &p)
+	s.claims.Set(cl.id, cl)
+	s.shortenUndeliveredGrant(&r, &cl)
 	return Result{}
 }
 
-// unclaim shortens the time of a grant that no caller was told of to the TTL of a waiter. A caller
-// that still waits claims the grant at once.
-func (s *commands) unclaim(r *record, p *place) {
-	switch d := termOf(r, p.space, false); {
-	case p.standing() != Holding:
-	case r.explicit && p.heard() == (p.until > 0): // otherwise the place has the right deadline
-		s.keepPlace(r, p)
-	case !r.explicit && !p.heard() && r.deadline.Sub(s.clock) > d:
-		s.prolong(r, d)
+// shortenUndeliveredGrant reduces the lifetime of a grant that no caller was notified of to the TTL of a waiter. A
+// caller that is still waiting picks up the grant immediately.
+func (s *applier) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
+	switch d := effectiveTTL(r, cl.space, false); {
+	case cl.state() != Holding:
+	case r.explicit && cl.anyNotified() == (cl.expiresAt > 0): // otherwise the claim already has the right deadline
+		s.refreshClaim(r, cl)
+	case !r.explicit && !cl.anyNotified() && r.deadline.Sub(s.clock) > d:
+		s.extend(r, d)
 	}
 }
 
-// disown detaches an attempt from the place of an ended grant. It frees all places of the grant if no
-// caller was told of it. This is needed because a client that gives up may release the lease before its
-// sidecar notices the disconnect.
-func (s *commands) disown(c *Command) {
-	p, found := s.former(c)
-	i := p.find(c.Attempt)
+// detachFromRevoked removes an attempt from a revoked claim, and frees all claims of the grant if no caller was
+// notified of it. This is needed because a client that gives up may release the lease before its sidecar notices the
+// disconnect.
+func (s *applier) detachFromRevoked(c *Command) {
+	cl, found := s.findRevokedClaim(c)
+	i := cl.attemptIndex(c.Attempt)
 	if !found || i < 0 {
 		return
 	}
-	p.attempts = slices.Delete(p.attempts, i, i+1)
-	s.places.Set(p.id, p)
-	if !p.heard() {
-		s.freeWith(&p)
+	cl.attempts = slices.Delete(cl.attempts, i, i+1)
+	s.claims.Set(cl.id, cl)
+	if !cl.anyNotified() {
+		s.freeWithSiblings(&cl)
 	}
 }

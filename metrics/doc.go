@@ -1,22 +1,22 @@
-// Package metrics holds sidelock's Prometheus instruments. It imports no other package of sidelock.
-// Packages that count events declare a small recorder interface, which [Metrics] implements. Values
-// that are read at a scrape are [Gauges]. It is not for other modules: any release may change it.
+// Package metrics defines sidelock's Prometheus metrics. It imports no other sidelock package. Packages that count
+// events declare a small recorder interface, which [Metrics] implements, and values read at scrape time are [Gauges].
+// It is not intended for use by other modules, and any release may change it.
 //
-// Begin with [New], then give [Metrics.Watch] a source and mount [Metrics.Handler].
+// Create the metrics with [New], pass a gauge source to [Metrics.SetGaugeSource], and mount [Metrics.Handler].
 //
-// # Three kinds of series
+// # Aggregation
 //
-// Every node exposes the same series. The help text of each says which kind it is, and so how to
-// combine the values of several nodes:
+// Every node exposes the same series. There are three kinds, and the help text of each series indicates how to
+// aggregate it across nodes:
 //
-//   - Values of this node: requests, fsyncs, commits that it waited for. Sum them, or look at them
-//     per node.
-//   - Replicated state: leases, locks held, waiters. Every node reports the same number, apart from
-//     its lag. Take max, never sum.
-//   - Events in the replicated state, such as a grant or the end of a lease. Every node applies
-//     them, but only the Raft leader in whose term they happen counts them. Sum them over the
-//     nodes. A node that replays its log at start counts nothing.
+//   - Per-node values, such as requests, fsyncs and commit latency. Sum them or view them per node.
+//   - Replicated state, such as leases, held locks and waiters. Every node reports the same value, apart from
+//     replication lag. Use max, never sum.
+//   - Events in the replicated state, such as a grant or a lease expiry. Every node applies them, but only the Raft
+//     leader in whose term they occur counts them, so sum them across nodes. A node that replays its log at startup
+//     counts nothing.
 //
-// No label has a value that a caller chose: no owners and no lease IDs. Names are labels only if an
-// operator has selected them ([New]). So no request can raise the number of series.
+// Clients cannot choose label values: owners and lease IDs are never labels, and resource names are labels only if an
+// operator has selected them (see [New]). The exception is the round series, which are labeled by lock name and
+// limited to [MaxNames] locks.
 package metrics

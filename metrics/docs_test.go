@@ -38,8 +38,8 @@ func TestMetricsPage_Table_MatchesCode(t *testing.T) {
 func metricsTable(t *testing.T) string {
 	t.Helper()
 	m, reg := newMetrics(t)
-	watch(m, busy)
-	record(m)
+	setGauges(m, sampleGauges)
+	recordAllEvents(m)
 	m.MembershipChange("added")
 	families, err := reg.Gather()
 	if err != nil {
@@ -59,11 +59,11 @@ func metricsTable(t *testing.T) string {
 		if len(labels) > 0 {
 			name += "{" + strings.Join(labels, ",") + "}"
 		}
-		meaning, nodes := strings.CutSuffix(f.GetHelp(), takeMax)
+		meaning, nodes := strings.CutSuffix(f.GetHelp(), helpUseMax)
 		over := "each"
 		if nodes {
 			over = "max"
-		} else if meaning, nodes = strings.CutSuffix(meaning, addUp); nodes {
+		} else if meaning, nodes = strings.CutSuffix(meaning, helpUseSum); nodes {
 			over = "sum"
 		}
 		fmt.Fprintf(&table, "| `%s` | %s | %s |\n", name, over, meaning)

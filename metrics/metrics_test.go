@@ -16,22 +16,22 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-var busy = Gauges{
+var sampleGauges = Gauges{
 	ClusterID: "5f0c", HasLeader: true, IsRaftLeader: true, HealthyVoters: 3, FailureTolerance: 1,
 	Term: 7, LastIndex: 120, CommitIndex: 119, AppliedIndex: 118, ReplicaAge: 0.25,
-	Ready: true, Role: "voter", Sidecars: map[string]int{"voter": 3, "spare": 2, "agent": 7},
-	Certificates: map[string]Certificate{"peer": {Ends: 1.8e9, Due: 1.7e9}},
+	Ready: true, Role: "voter", NodesByRole: map[string]int{"voter": 3, "spare": 2, "agent": 7},
+	Certificates: map[string]Certificate{"peer": {ExpiresAt: 1.8e9, RenewAt: 1.7e9}},
 	Holds:        Holds{Waiting: 1, Holding: 5, Jeopardy: 2}, Streams: 11, MaxStreams: 1000,
 	CallsRunning: 3, MaxCallsRunning: 1024, CallsWaiting: 2, MaxCallsWaiting: 2048, CallsHeld: 7, MaxCallsHeld: 16384,
 	Connections: 300, MaxConnections: 2048,
-	Leases: 12, LocksHeld: 9, ElectionsLed: 2, Waiters: 4, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
+	Leases: 12, LocksHeld: 9, ElectionsWithLeader: 2, Waiters: 4, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
 	Values: 5, ValueBytes: 512, MaxValueBytes: 1 << 28,
-	DataBytes: 4096, DataFreeBytes: 8192, DataSizeBytes: 16384,
-	Names:  []Name{{Kind: "lock", Name: "nightly", Holders: 1, Waiters: 3}},
-	Rounds: []Round{{Lock: "nightly", Node: "n1", Began: 1.7e9, Took: 720, Next: 1.8e9, Undone: 60}},
+	DataDirBytes: 4096, FilesystemFreeBytes: 8192, FilesystemSizeBytes: 16384,
+	Resources: []Resource{{Kind: "lock", Name: "nightly", Holders: 1, Waiters: 3}},
+	Rounds:    []Round{{Lock: "nightly", Node: "n1", StartedAt: 1.7e9, Duration: 720, NextAt: 1.8e9, Overdue: 60}},
 }
 
-func watch(m *Metrics, g Gauges) { m.Watch(func() Gauges { return g }) }
+func setGauges(m *Metrics, g Gauges) { m.SetGaugeSource(func() Gauges { return g }) }
 
 func newMetrics(t *testing.T) (*Metrics, *prometheus.Registry) {
 	t.Helper()
@@ -41,7 +41,7 @@ func newMetrics(t *testing.T) (*Metrics, *prometheus.Registry) {
 	return m, reg
 }
 
-// scrapeText gets what Prometheus would get.
+// scrapeText returns the response body that Prometheus would receive.
 func scrapeText(t *testing.T, m *Metrics, accept string) string {
 	t.Helper()
 	req := httptest.NewRequest(http.MethodGet, "/metrics", nil)
@@ -83,8 +83,8 @@ func grep(text, word string) string {
 	return out.String()
 }
 
-// record makes every event happen once.
-func record(m *Metrics) {
+// recordAllEvents records each kind of event once, except membership changes.
+func recordAllEvents(m *Metrics) {
 	m.Request("lock_acquire", "ok", 0.004)
 	m.Commit(0.001)
 	m.Batch(3)
@@ -93,16 +93,16 @@ func record(m *Metrics) {
 	m.Granted("lock", "nightly", 2)
 	m.GrantEnded("lock", "nightly", "expired")
 	m.Jeopardy()
-	m.PipelineLine()
-	m.PipelineRefusal()
+	m.PipelineRequest()
+	m.PipelineRejected()
 	m.Relayed()
 	m.RenewalMargin(0.66)
-	m.ExpiryLateness(0.2)
+	m.ExpiryDelay(0.2)
 }
 
-func TestGaugesShowTheSourceAtTheMomentOfTheScrape(t *testing.T) {
+func TestGauges_ReflectSourceAtScrapeTime(t *testing.T) {
 	m, _ := newMetrics(t)
-	watch(m, busy)
+	setGauges(m, sampleGauges)
 	wantLines(t, scrapeText(t, m, ""),
 		`sidelock_raft_has_leader 1`, `sidelock_raft_is_leader 1`, `sidelock_raft_healthy_voters 3`,
 		`sidelock_raft_failure_tolerance 1`, `sidelock_raft_term 7`, `sidelock_raft_last_index 120`,
@@ -116,19 +116,19 @@ func TestGaugesShowTheSourceAtTheMomentOfTheScrape(t *testing.T) {
 		`sidelock_values 5`, `sidelock_value_bytes 512`, `sidelock_value_bytes_limit 2.68435456e+08`, `sidelock_state_bytes 2048`, `sidelock_state_bytes_limit 1.073741824e+09`, `sidelock_data_free_bytes 8192`, `sidelock_data_size_bytes 16384`,
 		`sidelock_name_holders{kind="lock",name="nightly"} 1`, `sidelock_name_waiters{kind="lock",name="nightly"} 3`,
 		`sidelock_build_info{commit="abc",goversion="go1.26.8",raft="v1.7.3",version="v1.2.3"} 1`)
-	watch(m, Gauges{HealthyVoters: 0, FailureTolerance: 0})
+	setGauges(m, Gauges{HealthyVoters: 0, FailureTolerance: 0})
 	wantLines(t, scrapeText(t, m, ""), `sidelock_raft_has_leader 0`, `sidelock_raft_is_leader 0`,
 		`sidelock_raft_healthy_voters 0`, `sidelock_raft_failure_tolerance 0`)
 }
 
-func TestWhatANodeCannotTellIsAbsentNotZero(t *testing.T) {
+func TestGauges_UnknownValue_IsOmitted(t *testing.T) {
 	m, _ := newMetrics(t)
 	if text := scrapeText(t, m, ""); strings.Contains(text, "sidelock_raft_has_leader") ||
 		strings.Contains(text, "sidelock_leases ") {
 		t.Errorf("gauges are exposed before there is a source:\n%s", grep(text, "sidelock_"))
 	}
-	watch(m, Gauges{HealthyVoters: Unknown, FailureTolerance: Unknown, ReplicaAge: Unknown, DataFreeBytes: Unknown,
-		DataSizeBytes: Unknown})
+	setGauges(m, Gauges{HealthyVoters: Unknown, FailureTolerance: Unknown, ReplicaAge: Unknown, FilesystemFreeBytes: Unknown,
+		FilesystemSizeBytes: Unknown})
 	text := scrapeText(t, m, "")
 	for _, name := range []string{"raft_healthy_voters", "raft_failure_tolerance", "cluster_info", "role",
 		"replica_age_seconds",
@@ -140,9 +140,9 @@ func TestWhatANodeCannotTellIsAbsentNotZero(t *testing.T) {
 	wantLines(t, text, `sidelock_raft_has_leader 0`)
 }
 
-func TestEachEventMovesItsSeries(t *testing.T) {
+func TestEvents_UpdateTheirSeries(t *testing.T) {
 	m, _ := newMetrics(t)
-	record(m)
+	recordAllEvents(m)
 	wantLines(t, scrapeText(t, m, ""),
 		`sidelock_requests_total{code="ok",op="lock_acquire"} 1`,
 		`sidelock_request_seconds_sum{op="lock_acquire"} 0.004`,
@@ -155,7 +155,7 @@ func TestEachEventMovesItsSeries(t *testing.T) {
 		`sidelock_expiry_lateness_seconds_sum 0.2`)
 }
 
-func TestClosedSetsExistAtZeroBeforeTheFirstEvent(t *testing.T) {
+func TestNew_KnownLabels_StartAtZero(t *testing.T) {
 	m, _ := newMetrics(t)
 	text := scrapeText(t, m, "")
 	for _, reason := range []string{"expired", "released", "disconnected", "forced"} {
@@ -165,7 +165,7 @@ func TestClosedSetsExistAtZeroBeforeTheFirstEvent(t *testing.T) {
 	wantLines(t, text, `sidelock_raft_leader_changes_total 0`, `sidelock_fsync_seconds_count 0`)
 }
 
-func TestGranted_OtherNames_AreNoLabels(t *testing.T) {
+func TestGranted_UnselectedName_IsNotALabel(t *testing.T) {
 	m, _ := newMetrics(t)
 	m.Granted("lock", "nightly-2", 0)
 	m.GrantEnded("lock", "nightly-2", "released")
@@ -176,10 +176,10 @@ func TestGranted_OtherNames_AreNoLabels(t *testing.T) {
 	}
 }
 
-func TestHelpSaysHowToAddNodesUp(t *testing.T) {
+func TestHelp_DescribesAggregation(t *testing.T) {
 	m, reg := newMetrics(t)
-	watch(m, busy)
-	record(m)
+	setGauges(m, sampleGauges)
+	recordAllEvents(m)
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -206,10 +206,10 @@ func TestHelpSaysHowToAddNodesUp(t *testing.T) {
 	}
 }
 
-func TestExpositionIsLintFree(t *testing.T) {
+func TestExposition_PassesLint(t *testing.T) {
 	m, reg := newMetrics(t)
-	watch(m, busy)
-	record(m)
+	setGauges(m, sampleGauges)
+	recordAllEvents(m)
 	problems, err := testutil.GatherAndLint(reg)
 	if err != nil {
 		t.Fatal(err)
@@ -227,7 +227,7 @@ func TestExpositionIsLintFree(t *testing.T) {
 	}
 }
 
-func TestOpenMetricsIsServedOnRequest(t *testing.T) {
+func TestHandler_OpenMetricsRequested_ServesIt(t *testing.T) {
 	m, _ := newMetrics(t)
 	text := scrapeText(t, m, "application/openmetrics-text; version=1.0.0")
 	if !strings.HasSuffix(text, "# EOF\n") {
@@ -236,7 +236,7 @@ func TestOpenMetricsIsServedOnRequest(t *testing.T) {
 	wantLines(t, text, `sidelock_raft_leader_changes_total 0.0`)
 }
 
-func TestRuntimeAndProcessAreExposed(t *testing.T) {
+func TestHandler_ExposesRuntimeAndProcessMetrics(t *testing.T) {
 	m, _ := newMetrics(t)
 	text := scrapeText(t, m, "")
 	for _, name := range []string{"go_goroutines", "process_open_fds", "process_resident_memory_bytes"} {
@@ -246,7 +246,7 @@ func TestRuntimeAndProcessAreExposed(t *testing.T) {
 	}
 }
 
-func TestOneRegistryServesOneSidecar(t *testing.T) {
+func TestNew_RegistryReused_Panics(t *testing.T) {
 	_, reg := newMetrics(t)
 	defer func() {
 		if recover() == nil {
@@ -256,27 +256,27 @@ func TestOneRegistryServesOneSidecar(t *testing.T) {
 	New(reg, nil, nil)
 }
 
-func TestEventsAllocateNothing(t *testing.T) {
+func TestEvents_DoNotAllocate(t *testing.T) {
 	m, _ := newMetrics(t)
-	record(m)
-	if n := testing.AllocsPerRun(100, func() { record(m) }); n != 0 {
+	recordAllEvents(m)
+	if n := testing.AllocsPerRun(100, func() { recordAllEvents(m) }); n != 0 {
 		t.Errorf("recording every event once allocates %v times, want 0", n)
 	}
 }
 
-func TestEventsAndScrapesMayRunAtOnce(t *testing.T) {
+func TestEvents_ConcurrentWithScrapes_AreCounted(t *testing.T) {
 	m, _ := newMetrics(t)
 	const goroutines, rounds = 8, 50
 	var wg sync.WaitGroup
 	for range goroutines {
 		wg.Go(func() {
 			for range rounds {
-				record(m)
+				recordAllEvents(m)
 			}
 		})
 	}
 	for range 5 {
-		watch(m, busy)
+		setGauges(m, sampleGauges)
 		scrapeText(t, m, "")
 	}
 	wg.Wait()

@@ -13,11 +13,11 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// Raft's first term and its first entry are two writes; a power cut may come between them.
-func TestFounderThatLostItsPowerWithinTheFoundingStartsAgain(t *testing.T) {
+// Raft stores its first term and its first entry in two writes, and power can fail between them.
+func TestBootstrap_PowerLossMidway_Restarts(t *testing.T) {
 	root := dataRoot(t)
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(replica.BuiltAfter.AddDate(0, 1, 0)))
+		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
 		dir, err := store.Open(root, store.Options{Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 		if err != nil {
 			t.Fatal(err)
@@ -32,11 +32,11 @@ func TestFounderThatLostItsPowerWithinTheFoundingStartsAgain(t *testing.T) {
 		if err := dir.Close(); err != nil {
 			t.Fatal(err)
 		}
-		n := openAlone(t, root)
+		n := openSingleNode(t, root)
 		time.Sleep(5 * time.Second)
 		if out, err := n.Do(context.Background(), lockCommand("a", "first", time.Minute, 1)); err != nil ||
-			out.Standing != lease.Holding {
-			t.Errorf("%v %v: %s", out.Standing, err, n.Status().NotReady)
+			out.State != lease.Holding {
+			t.Errorf("%v %v: %s", out.State, err, n.Status().NotReadyReason)
 		}
 		if err := n.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -44,11 +44,12 @@ func TestFounderThatLostItsPowerWithinTheFoundingStartsAgain(t *testing.T) {
 	})
 }
 
-// A founder can go back to the release before, which does not know the level of its promise.
-func TestFounding_WentBackBeforeFirstLeader_Serves(t *testing.T) {
+// A bootstrapping node can be downgraded to the previous release, which does not know the feature level in its
+// bootstrap vote.
+func TestBootstrap_DowngradeBeforeFirstLeader_Serves(t *testing.T) {
 	root := dataRoot(t)
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(replica.BuiltAfter.AddDate(0, 1, 0)))
+		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
 		dir, err := store.Open(root, store.Options{Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 		if err != nil {
 			t.Fatal(err)
@@ -57,10 +58,10 @@ func TestFounding_WentBackBeforeFirstLeader_Serves(t *testing.T) {
 		if err := errors.Join(dir.SetPromise(promise), dir.Close()); err != nil {
 			t.Fatal(err)
 		}
-		n := openAlone(t, root)
+		n := openSingleNode(t, root)
 		time.Sleep(5 * time.Second)
 		if n.Level() != lease.NewestLevel() {
-			t.Errorf("the group has the level %d: %s", n.Level(), n.Status().NotReady)
+			t.Errorf("the group has the level %d: %s", n.Level(), n.Status().NotReadyReason)
 		}
 		if err := n.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -68,12 +69,12 @@ func TestFounding_WentBackBeforeFirstLeader_Serves(t *testing.T) {
 	})
 }
 
-// openAlone opens a node that founds a group of one.
-func openAlone(t *testing.T, root string) *Node {
+// openSingleNode opens a node that bootstraps a single-node cluster.
+func openSingleNode(t *testing.T, root string) *Node {
 	net := simnet.New()
 	t.Cleanup(net.Close)
 	n, err := Open(Config{DataDir: root, Name: "n1", PeerAddr: "n1:1", Advertise: "n1:1", ClusterSize: 1, Voters: 1},
-		Deps{Logger: (&world{t: t}).logger(), Recorder: noRecorder{}, Clock: fakeClock{}, Network: net.Host("n1"),
+		Deps{Logger: (&testCluster{t: t}).logger(), Recorder: nopRecorder{}, Clock: fakeClock{}, Network: net.Host("n1"),
 			Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 	if err != nil {
 		t.Fatal(err)
@@ -81,17 +82,17 @@ func openAlone(t *testing.T, root string) *Node {
 	return n
 }
 
-// fakeClock goes with the bubble's time.
+// fakeClock is a Clock that follows the fake time of the synctest bubble.
 type fakeClock struct{}
 
 var _ Clock = fakeClock{}
 
-func (fakeClock) Steady() time.Duration { return time.Since(replica.BuiltAfter) }
-func (fakeClock) Boot() time.Duration   { return time.Since(replica.BuiltAfter) }
+func (fakeClock) Monotonic() time.Duration { return time.Since(replica.MinWallClock) }
+func (fakeClock) Boot() time.Duration      { return time.Since(replica.MinWallClock) }
 
-func TestFormAtOnce_AllPresent_FormsSoon(t *testing.T) {
-	inFakeTime(t, 3, func(*world) {}, func(w *world) {
-		w.formsWithin = 1500 * time.Millisecond
-		w.also = func(c *Config) { c.FormAtOnce = true }
+func TestBootstrapImmediately_AllPresent_BootstrapsQuickly(t *testing.T) {
+	runCluster(t, 3, func(*testCluster) {}, func(tc *testCluster) {
+		tc.bootstrapTimeout = 1500 * time.Millisecond
+		tc.configure = func(c *Config) { c.BootstrapImmediately = true }
 	})
 }

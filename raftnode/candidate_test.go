@@ -12,57 +12,57 @@ import (
 	sidelock "github.com/sidelock/sidelock/client"
 )
 
-// stand makes a candidate whose program runs on a machine of its own and uses the sidecar of h.
-func (w *world) stand(name string, h *host, ttl time.Duration) *candidate.Candidate {
-	w.t.Helper()
+// startCandidate starts a candidate whose program runs on its own machine and uses the sidecar on h.
+func (tc *testCluster) startCandidate(name string, h *testHost, ttl time.Duration) *candidate.Candidate {
+	tc.t.Helper()
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return w.net.Host(name).Dial(ctx, h.name+APIPort)
+		return tc.net.Host(name).Dial(ctx, h.name+APIPort)
 	}}
 	c, err := sidelock.New("http://localhost"+APIPort, sidelock.WithTransport(transport))
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	w.t.Cleanup(transport.CloseIdleConnections)
-	began := time.Now()
-	return candidate.Stand(c, candidate.Options{Election: "boss", Value: name, Owner: name, TTL: ttl,
-		Clock: func() time.Duration { return time.Since(began) }, Report: func(error) {}})
+	tc.t.Cleanup(transport.CloseIdleConnections)
+	start := time.Now()
+	return candidate.Campaign(c, candidate.Options{Election: "boss", Value: name, Owner: name, TTL: ttl,
+		Clock: func() time.Duration { return time.Since(start) }, Report: func(error) {}})
 }
 
-// A program enters an election and ends before it has the answer. Its sidecar then gives the lead
-// back at once. Others must not have been promised that this program leads.
-func TestCandidate_EndsBeforeAnswer_BreaksNoPromise(t *testing.T) {
+// A program campaigns and exits before it receives the response, so its sidecar releases the leadership immediately.
+// Other candidates must not have been promised that this program is the leader.
+func TestCandidate_ExitsBeforeResponse_IsNotReportedAsLeader(t *testing.T) {
 	const lasting = 5 * time.Second
 	var releases sync.WaitGroup
-	for how, end := range map[string]func(*world, *candidate.Candidate){
-		"crash": func(w *world, _ *candidate.Candidate) { w.net.Kill("first") },
-		"release": func(_ *world, x *candidate.Candidate) {
-			releases.Go(func() { _ = x.Release(within(time.Minute), lasting) })
+	for how, end := range map[string]func(*testCluster, *candidate.Candidate){
+		"crash": func(tc *testCluster, _ *candidate.Candidate) { tc.net.Kill("first") },
+		"release": func(_ *testCluster, x *candidate.Candidate) {
+			releases.Go(func() { _ = x.Release(timeoutCtx(time.Minute), lasting) })
 		},
 	} {
 		t.Run(how, func(t *testing.T) {
-			inFakeTime(t, 3, func(w *world) {
-				near, far := w.leader(), w.follower()
-				w.mustHold(far, lockCommand("other", "x", time.Minute, 1)) // opens the session of far
-				w.net.Delay(near.name, far.name, 200*time.Millisecond)     // also answers to commands
-				first := w.stand("first", far, 2*lasting)
+			runCluster(t, 3, func(tc *testCluster) {
+				near, far := tc.leader(), tc.follower()
+				tc.mustAcquire(far, lockCommand("other", "x", time.Minute, 1)) // opens a session for far
+				tc.net.Delay(near.name, far.name, 200*time.Millisecond)        // also delays responses to commands
+				first := tc.startCandidate("first", far, 2*lasting)
 				time.Sleep(100 * time.Millisecond)
-				second := w.stand("second", near, 2*lasting)
+				second := tc.startCandidate("second", near, 2*lasting)
 				time.Sleep(50 * time.Millisecond)
-				promised := second.Leader(within(time.Second), lasting)
+				promised := second.Leader(timeoutCtx(time.Second), lasting)
 				until := time.Now().Add(lasting)
-				end(w, first)
+				end(tc, first)
 				for promised != "" && time.Now().Before(until) {
-					if now := second.Leader(within(time.Second), lasting); now != "" && now != promised {
+					if now := second.Leader(timeoutCtx(time.Second), lasting); now != "" && now != promised {
 						t.Errorf("%q leads, and %q was to lead for another %v", now, promised, time.Until(until))
 						break
 					}
 					time.Sleep(100 * time.Millisecond)
 				}
 				for _, x := range []*candidate.Candidate{first, second} {
-					_ = x.Release(within(time.Second), 0)
+					_ = x.Release(timeoutCtx(time.Second), 0)
 				}
 				releases.Wait()
-			}, func(w *world) { w.serves = true })
+			}, func(tc *testCluster) { tc.servesAPI = true })
 		})
 	}
 }

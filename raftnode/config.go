@@ -14,51 +14,51 @@ import (
 // Config is the configuration of one node.
 type Config struct {
 	DataDir   string
-	Name      string // for logs and answers; the identity is in DataDir
+	Name      string // for logs and responses; the node ID is in DataDir
 	PeerAddr  string // host:port on which to listen for peers; port 0 lets the system choose
-	Advertise string // host:port told to peers; a port of 0 or an empty string is filled in from the listener
+	Advertise string // host:port advertised to peers; if empty or port 0, filled in from the listener
 
-	ClusterName string   // refuse nodes of groups with another name; "": the name in the certificate, or any
-	ClusterSize int      // number of nodes that found the group together
-	FormAtOnce  bool     // found a group as soon as it is complete; safe if no other group can exist
-	Voters      int      // maximum number of voters
-	Spares      int      // number of spares
-	Join        []string // where to look for peers, see discover.Parse
-	Existing    bool     // join a group, never found one
+	ClusterName          string   // reject nodes with another cluster name; if empty, the certificate's name, or any
+	ClusterSize          int      // number of nodes that bootstrap the cluster together
+	BootstrapImmediately bool     // bootstrap as soon as all nodes are present; safe if no other cluster can exist
+	Voters               int      // maximum number of voters
+	NonVoters            int      // number of non-voters
+	Join                 []string // where to discover peers; see discover.Parse
+	JoinOnly             bool     // join an existing cluster and never bootstrap one
 
-	Agent     bool   // stay an agent
+	Proxy     bool   // remain a proxy and never become a member
 	Ephemeral bool   // the disk does not outlive the process
-	Zone      string // voters are spread over zones
+	Zone      string // voters are spread across zones
 
-	MaxPeerConns int // connections that the peer port accepts; 0: peer.DefaultMaxConns
+	MaxPeerConns int // connection limit of the peer port; 0 means peer.DefaultMaxConns
 
 	Timing   Timing
-	Settings lease.Settings // limits of a new group
+	Settings lease.Settings // initial settings of a new cluster
 	Version  string
 
-	instance string // tests: the identity of the process, for a machine that is reverted with its memory
+	instance string // overrides the process identity in tests, to simulate a VM restored with its memory
 }
 
-// Deps are the dependencies of a node.
+// Deps holds the dependencies of a node.
 type Deps struct {
 	Logger   *slog.Logger
 	Recorder Recorder
-	Clock    Clock    // nil: SystemClock
-	Network  Network  // nil: TCP
-	Security Security // nil: none
-	// Certificates says which certificates have ended and which end soon, with what to do. Nil: none end.
+	Clock    Clock    // nil means SystemClock
+	Network  Network  // nil means TCP
+	Security Security // nil means no authentication or encryption
+	// Certificates describes the certificates that have expired and those that expire soon, including what to do
+	// about them. If it is nil, no certificate expires.
 	Certificates func() (ended, soon string)
-	// Fatal is called once when this node cannot continue: its disk fails, or a log entry is
-	// unknown to this release. It must end the process. If it returns, the node refuses all
-	// requests.
+	// Fatal is called at most once, when the node cannot continue, for example because its disk has failed or a log
+	// entry is unknown to this release. It must exit the process. If it returns, the node rejects all requests.
 	Fatal func(error)
 
-	tune func(*raft.Config)   // tests: smaller snapshots
-	spy  replica.Spy          // tests: receives the entries that this replica applies
-	disk func(*store.Options) // tests: a simulated disk
+	tuneRaft  func(*raft.Config)   // lets tests make snapshots more frequent
+	testHooks replica.TestHooks    // lets tests observe applied entries
+	tuneStore func(*store.Options) // lets tests simulate a disk
 }
 
-// setDefaults sets what is missing in c and d. Package cli has checked the rest.
+// setDefaults fills in the unset fields of c and d. Package cli has validated the other fields.
 func setDefaults(c *Config, d *Deps) {
 	c.Timing = cmp.Or(c.Timing, LAN)
 	if c.Settings == (lease.Settings{}) {
@@ -67,6 +67,6 @@ func setDefaults(c *Config, d *Deps) {
 	}
 	d.Clock, d.Security = cmp.Or[Clock](d.Clock, SystemClock{}), cmp.Or[Security](d.Security, peer.Plain{})
 	if d.Certificates == nil {
-		d.Certificates = func() (ended, soon string) { return "", "" }
+		d.Certificates = func() (expired, expiring string) { return "", "" }
 	}
 }

@@ -2,7 +2,7 @@ package raftnode
 
 import "testing"
 
-func TestEveryTimingFitsItsShortestTTL(t *testing.T) {
+func TestTimingProfiles_AreConsistentWithMinTTL(t *testing.T) {
 	for _, timing := range []Timing{Fast, LAN, WAN} {
 		got, err := TimingByName(timing.Name)
 		if err != nil || got != timing {

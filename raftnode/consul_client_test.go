@@ -13,58 +13,57 @@ import (
 	"time"
 )
 
-// consulClient locks as Consul's Go client does (Lock and monitorLock in api/lock.go): it knows no
-// deadline, and relies on one request that waits. Module compat tests the real client; this one
-// lives in fake time.
+// consulClient locks the same way as Consul's Go client (Lock and monitorLock in api/lock.go): it tracks no deadline
+// and relies on one blocking query. The compat module tests the real client, whereas this one runs in fake time.
 type consulClient struct {
-	w       *world
-	beliefs *consulBeliefs
-	name    string
-	retries int    // of the request that waits, after an error
-	delay   string // the lock-delay; empty: the default
-	on      *host  // the sidecar beside it
-	renews  *host  // the sidecar that its renewals go to
-	rng     *rand.Rand
-	to      map[*host]*http.Client
+	cluster     *testCluster
+	tracker     *consulHolderTracker
+	name        string
+	retries     int       // retries of the blocking query after an error
+	lockDelay   string    // empty means the default
+	sidecar     *testHost // the client's local sidecar
+	renewVia    *testHost // the node that receives its renewals
+	rng         *rand.Rand
+	httpClients map[*testHost]*http.Client
 }
 
 const (
-	consulTTL       = 10 * time.Second
-	consulRetryTime = 2 * time.Second // DefaultMonitorRetryTime
-	consulPause     = 5 * time.Second // DefaultLockRetryTime
+	consulTTL            = 10 * time.Second
+	consulMonitorBackoff = 2 * time.Second // DefaultMonitorRetryTime
+	consulLockBackoff    = 5 * time.Second // DefaultLockRetryTime
 )
 
-// consulBeliefs are the clients that believe that they hold the lock.
-type consulBeliefs struct {
-	w      *world
-	mu     sync.Mutex
-	holder *consulClient // nil: none
-	grants int
-	losses int
-	token  uint64
+// consulHolderTracker checks that at most one client believes that it holds the lock.
+type consulHolderTracker struct {
+	cluster *testCluster
+	mu      sync.Mutex
+	holder  *consulClient // nil if there is none
+	grants  int
+	losses  int
+	token   uint64
 }
 
-func (b *consulBeliefs) begin(c *consulClient) {
+func (b *consulHolderTracker) recordGrant(c *consulClient) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.holder != nil {
-		b.w.t.Errorf("%s believes that it holds the lock, and so does %s", c.name, b.holder.name)
+		b.cluster.t.Errorf("%s believes that it holds the lock, and so does %s", c.name, b.holder.name)
 	}
 	b.holder = c
 	b.grants++
 }
 
-// fence checks the fencing token that the holder reads.
-func (b *consulBeliefs) fence(token uint64) {
+// checkToken checks the fencing token that the holder reads.
+func (b *consulHolderTracker) checkToken(token uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if token < b.token {
-		b.w.t.Errorf("the fencing token %d is less than %d", token, b.token)
+		b.cluster.t.Errorf("the fencing token %d is less than %d", token, b.token)
 	}
 	b.token = token
 }
 
-func (b *consulBeliefs) end(lost bool) {
+func (b *consulHolderTracker) recordRelease(lost bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.holder = nil
@@ -73,41 +72,41 @@ func (b *consulBeliefs) end(lost bool) {
 	}
 }
 
-// sidecar returns the sidecar beside the holder, nil if nobody holds the lock.
-func (b *consulBeliefs) sidecar() *host {
+// holderSidecar returns the holder's local sidecar, or nil if the lock is not held.
+func (b *consulHolderTracker) holderSidecar() *testHost {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.holder == nil {
 		return nil
 	}
-	return b.holder.on
+	return b.holder.sidecar
 }
 
-func newConsulClient(w *world, b *consulBeliefs, i int, seed uint64) *consulClient {
-	c := &consulClient{w: w, beliefs: b, name: fmt.Sprintf("c%d", i),
-		on: w.hosts[i%len(w.hosts)], renews: w.hosts[i*2%len(w.hosts)],
-		rng: rand.New(rand.NewPCG(seed, uint64(i))), to: map[*host]*http.Client{}}
+func newConsulClient(tc *testCluster, b *consulHolderTracker, i int, seed uint64) *consulClient {
+	c := &consulClient{cluster: tc, tracker: b, name: fmt.Sprintf("c%d", i),
+		sidecar: tc.hosts[i%len(tc.hosts)], renewVia: tc.hosts[i*2%len(tc.hosts)],
+		rng: rand.New(rand.NewPCG(seed, uint64(i))), httpClients: map[*testHost]*http.Client{}}
 	if i%2 == 0 {
-		c.retries = 5 // as Vault
+		c.retries = 5 // like Vault
 	} else {
-		c.delay = "0s"
+		c.lockDelay = "0s"
 	}
-	for _, h := range w.hosts {
+	for _, h := range tc.hosts {
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return w.net.Host("127.0.0.1").Dial(ctx, h.name+APIPort)
+			return tc.net.Host("127.0.0.1").Dial(ctx, h.name+APIPort)
 		}
-		c.to[h] = &http.Client{Transport: &http.Transport{DialContext: dial}}
+		c.httpClients[h] = &http.Client{Transport: &http.Transport{DialContext: dial}}
 	}
 	return c
 }
 
-// ask sends a request and returns status, index and body.
-func (c *consulClient) ask(ctx context.Context, to *host, method, path, body string) (int, string, []byte, error) {
+// request sends an HTTP request and returns the status, index and body.
+func (c *consulClient) request(ctx context.Context, to *testHost, method, path, body string) (int, string, []byte, error) {
 	r, err := http.NewRequestWithContext(ctx, method, "http://localhost"+APIPort+path, strings.NewReader(body))
 	if err != nil {
 		return 0, "", nil, err
 	}
-	resp, err := c.to[to].Do(r)
+	resp, err := c.httpClients[to].Do(r)
 	if err != nil {
 		return 0, "", nil, err
 	}
@@ -121,9 +120,9 @@ type consulEntry struct {
 	LockIndex uint64
 }
 
-// get returns the entry of the key, which is zero if there is none.
+// get returns the key's entry, or the zero value if there is none.
 func (c *consulClient) get(ctx context.Context, query string) (e consulEntry, index string, status int, err error) {
-	status, index, text, err := c.ask(ctx, c.on, "GET", "/v1/kv/app/lock?consistent=&"+query, "")
+	status, index, text, err := c.request(ctx, c.sidecar, "GET", "/v1/kv/app/lock?consistent=&"+query, "")
 	if err != nil || status != http.StatusOK {
 		return e, index, status, err
 	}
@@ -134,23 +133,23 @@ func (c *consulClient) get(ctx context.Context, query string) (e consulEntry, in
 	return list[0], index, status, nil
 }
 
-// live locks, works and unlocks until ctx ends.
-func (c *consulClient) live(ctx context.Context) {
+// run repeatedly locks, works and unlocks until ctx is done.
+func (c *consulClient) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		process, kill := context.WithCancel(ctx)
-		c.hold(process, kill)
+		c.runSession(process, kill)
 		kill()
 		time.Sleep(time.Duration(c.rng.IntN(2000)) * time.Millisecond)
 	}
 }
 
-// create returns a new session, or nothing after an error.
-func (c *consulClient) create(ctx context.Context) string {
+// createSession returns the ID of a new session, or "" on error.
+func (c *consulClient) createSession(ctx context.Context) string {
 	body := fmt.Sprintf(`{"TTL": %q}`, consulTTL)
-	if c.delay != "" {
-		body = fmt.Sprintf(`{"TTL": %q, "LockDelay": %q}`, consulTTL, c.delay)
+	if c.lockDelay != "" {
+		body = fmt.Sprintf(`{"TTL": %q, "LockDelay": %q}`, consulTTL, c.lockDelay)
 	}
-	status, _, text, err := c.ask(ctx, c.on, "PUT", "/v1/session/create", body)
+	status, _, text, err := c.request(ctx, c.sidecar, "PUT", "/v1/session/create", body)
 	var session struct{ ID string }
 	if err != nil || status != http.StatusOK || json.Unmarshal(text, &session) != nil {
 		return ""
@@ -158,9 +157,9 @@ func (c *consulClient) create(ctx context.Context) string {
 	return session.ID
 }
 
-// hold is one session. It ends in order, or with the process.
-func (c *consulClient) hold(ctx context.Context, kill func()) {
-	session := c.create(ctx)
+// runSession creates a session and holds the lock once. It finishes either gracefully or by killing the process.
+func (c *consulClient) runSession(ctx context.Context, kill func()) {
+	session := c.createSession(ctx)
 	if session == "" {
 		return
 	}
@@ -170,24 +169,24 @@ func (c *consulClient) hold(ctx context.Context, kill func()) {
 	if !c.lock(ctx, session) {
 		return
 	}
-	c.beliefs.begin(c)
+	c.tracker.recordGrant(c)
 	lost := make(chan struct{})
 	go func() { defer close(lost); c.monitor(ctx, session) }()
 	select {
 	case <-lost:
-		c.beliefs.end(ctx.Err() == nil)
+		c.tracker.recordRelease(ctx.Err() == nil)
 	case <-time.After(time.Duration(c.rng.IntN(40)) * time.Second):
-		c.beliefs.end(false)
+		c.tracker.recordRelease(false)
 		if c.rng.IntN(3) == 0 {
 			kill()
 		}
 	}
-	// Errors are those of the faults.
-	_, _, _, _ = c.ask(ctx, c.on, "PUT", "/v1/kv/app/lock?release="+session, "")
-	_, _, _, _ = c.ask(ctx, c.on, "PUT", "/v1/session/destroy/"+session, "")
+	// Injected faults can make these requests fail.
+	_, _, _, _ = c.request(ctx, c.sidecar, "PUT", "/v1/kv/app/lock?release="+session, "")
+	_, _, _, _ = c.request(ctx, c.sidecar, "PUT", "/v1/session/destroy/"+session, "")
 }
 
-// renew renews a session until that ends. At times a copy of a renewal arrives much later.
+// renew renews a session until it is invalidated. It also sends delayed duplicates of the renewals.
 func (c *consulClient) renew(ctx context.Context, session string) {
 	path, last := "/v1/session/renew/"+session, time.Now()
 	for wait := consulTTL / 2; time.Since(last) <= consulTTL; {
@@ -196,7 +195,7 @@ func (c *consulClient) renew(ctx context.Context, session string) {
 		case <-ctx.Done():
 			return
 		}
-		status, _, _, err := c.ask(ctx, c.renews, "PUT", path, "")
+		status, _, _, err := c.request(ctx, c.renewVia, "PUT", path, "")
 		switch {
 		case err != nil || status == http.StatusInternalServerError:
 			wait = time.Second
@@ -206,7 +205,7 @@ func (c *consulClient) renew(ctx context.Context, session string) {
 		}
 		wait, last = consulTTL/2, time.Now()
 		time.AfterFunc(time.Duration(time.Now().UnixMilli()%20)*time.Second, func() {
-			_, _, _, _ = c.ask(within(5*time.Second), c.on, "PUT", path, "")
+			_, _, _, _ = c.request(timeoutCtx(5*time.Second), c.sidecar, "PUT", path, "")
 		})
 	}
 }
@@ -225,7 +224,7 @@ func (c *consulClient) lock(ctx context.Context, session string) bool {
 			continue
 		}
 		query = "wait=15000ms"
-		status, _, text, err := c.ask(ctx, c.on, "PUT", "/v1/kv/app/lock?acquire="+session, "")
+		status, _, text, err := c.request(ctx, c.sidecar, "PUT", "/v1/kv/app/lock?acquire="+session, "")
 		if err != nil || status != http.StatusOK {
 			return false
 		}
@@ -237,7 +236,7 @@ func (c *consulClient) lock(ctx context.Context, session string) bool {
 			continue
 		}
 		select {
-		case <-time.After(consulPause):
+		case <-time.After(consulLockBackoff):
 		case <-ctx.Done():
 			return false
 		}
@@ -258,33 +257,32 @@ func (c *consulClient) monitor(ctx context.Context, session string) {
 			}
 			retries--
 			query = ""
-			time.Sleep(consulRetryTime)
+			time.Sleep(consulMonitorBackoff)
 			continue
 		case e.Session != session:
 			return
 		}
-		c.beliefs.fence(e.LockIndex)
+		c.tracker.checkToken(e.LockIndex)
 		query, retries = "index="+index, c.retries
 	}
 }
 
-// interfere takes the lock from its holder, who may be beside a host that is cut off: it deletes
-// the key, or destroys the session. A session without a lock-delay is spared: its lock would be
-// free before the holder hears of it.
-func (c *consulClient) interfere(ctx context.Context, cutOff *host, destroy bool) {
-	c.on = c.w.hosts[0]
-	if c.on == cutOff {
-		c.on = c.w.hosts[1]
+// revokeLock takes the lock from its holder, whose sidecar may be partitioned, by deleting the key or destroying the
+// session. It skips sessions without a lock-delay, because their lock would be free before the holder is notified.
+func (c *consulClient) revokeLock(ctx context.Context, cutOff *testHost, destroy bool) {
+	c.sidecar = c.cluster.hosts[0]
+	if c.sidecar == cutOff {
+		c.sidecar = c.cluster.hosts[1]
 	}
 	e, _, _, _ := c.get(ctx, "")
-	_, _, text, _ := c.ask(ctx, c.on, "GET", "/v1/session/info/"+e.Session, "")
+	_, _, text, _ := c.request(ctx, c.sidecar, "GET", "/v1/session/info/"+e.Session, "")
 	var list []struct{ LockDelay time.Duration }
 	if json.Unmarshal(text, &list) != nil || len(list) == 0 || list[0].LockDelay == 0 {
-		return // nobody holds the lock, or the sidecar does not answer
+		return // the lock is not held, or the sidecar does not respond
 	}
 	method, path := "DELETE", "/v1/kv/app/lock"
 	if destroy {
 		method, path = "PUT", "/v1/session/destroy/"+e.Session
 	}
-	_, _, _, _ = c.ask(ctx, c.on, method, path, "")
+	_, _, _, _ = c.request(ctx, c.sidecar, method, path, "")
 }

@@ -8,31 +8,31 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// loseDemotion lets the leader append the demotion of a voter, which arrives at that voter alone.
-// Then the leader dies for good. The demotion is not committed, and three of the four voters live.
-func (w *world) loseDemotion() (leader, demoted *host) {
-	w.t.Helper()
-	w.settled(30*time.Second, 3, 1, 0)
-	leader, demoted = w.leader(), w.with(Voter)
-	spare, old := w.with(Spare).up(), leader.up().replica.Member()
+// crashLeaderDuringDemotion makes the leader append a voter's demotion that reaches only that voter, and then crashes
+// the leader. The demotion is not committed, and three of the four voters are alive.
+func (tc *testCluster) crashLeaderDuringDemotion() (leader, demoted *testHost) {
+	tc.t.Helper()
+	tc.awaitRoles(30*time.Second, 3, 1, 0)
+	leader, demoted = tc.leader(), tc.hostWithRole(Voter)
+	spare, old := tc.hostWithRole(NonVoter).runningNode(), leader.runningNode().replica.Instance()
 	caughtUp := func() bool {
-		m := spare.replica.Member()
+		m := spare.replica.Instance()
 		return m != nil && m.Raft.AppliedIndex() == old.Raft.LastIndex()
 	}
-	w.eventually(5*time.Second, "the spare has caught up", caughtUp)
+	tc.eventually(5*time.Second, "the spare has caught up", caughtUp)
 	if err := old.Raft.AddVoter(spare.raftID(), raft.ServerAddress(spare.raftID()), 0, 0).Error(); err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	w.eventually(5*time.Second, "the spare knows that it votes", caughtUp)
-	w.sleep(100 * time.Millisecond)
-	for _, h := range w.hosts {
+	tc.eventually(5*time.Second, "the spare knows that it votes", caughtUp)
+	tc.sleep(100 * time.Millisecond)
+	for _, h := range tc.hosts {
 		if h != leader && h != demoted {
-			w.net.Cut(leader.name, h.name)
+			tc.net.Cut(leader.name, h.name)
 		}
 	}
-	old.Raft.DemoteVoter(demoted.up().raftID(), 0, 0)
-	w.eventually(5*time.Second, "the demotion has arrived", func() bool {
-		c, _ := demoted.up().replica.Member().Configuration()
+	old.Raft.DemoteVoter(demoted.runningNode().raftID(), 0, 0)
+	tc.eventually(5*time.Second, "the demotion has arrived", func() bool {
+		c, _ := demoted.runningNode().replica.Instance().Configuration()
 		return replica.CountVoters(c) == 3
 	})
 	leader.crash()
@@ -41,30 +41,30 @@ func (w *world) loseDemotion() (leader, demoted *host) {
 
 // The other voters need the leaving one to elect a leader.
 func TestLeave_DemotionNotCommitted_VoterStaysAndLeads(t *testing.T) {
-	inFakeTime(t, 4, func(w *world) {
-		leader, leaves := w.loseDemotion()
-		if err := leaves.up().Leave(within(time.Minute)); err != nil {
+	runCluster(t, 4, func(tc *testCluster) {
+		leader, leaves := tc.crashLeaderDuringDemotion()
+		if err := leaves.runningNode().Leave(timeoutCtx(time.Minute)); err != nil {
 			t.Error(err)
 		}
 		leaves.stop()
-		w.mustHold(w.newLeader(leader), lockCommand("after", "client", time.Minute, 1))
-	}, crew(1), slow)
+		tc.mustAcquire(tc.awaitNewLeader(leader), lockCommand("after", "client", time.Minute, 1))
+	}, withThreeVoters(1), withWANTiming)
 }
 
-// Two elections fail that the leaving voter, cut off, does not hear of: its term is two behind.
-func TestCampaign_OthersAreTermsAhead_DemotedVoterLeads(t *testing.T) {
-	inFakeTime(t, 4, func(w *world) {
-		leader, leaves := w.loseDemotion()
-		w.isolate(leaves)
-		w.sleep(time.Second)
-		for _, h := range w.hosts { // an election that finds no majority
+// Two elections fail while the leaving voter is partitioned, so its term is two behind.
+func TestRaftElection_OthersAreTermsAhead_DemotedVoterLeads(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		leader, leaves := tc.crashLeaderDuringDemotion()
+		tc.isolate(leaves)
+		tc.sleep(time.Second)
+		for _, h := range tc.hosts { // an election without a quorum
 			if h != leader && h != leaves {
-				h.up().replica.Member().Transport.Campaign()
-				w.sleep(50 * time.Millisecond)
+				h.runningNode().replica.Instance().Transport.Campaign()
+				tc.sleep(50 * time.Millisecond)
 			}
 		}
-		w.sleep(15 * time.Second) // what was sent to the one cut off is given up
-		w.net.HealAll()
-		w.eventually(5*time.Minute, "a Raft leader", func() bool { return w.leader() != nil })
-	}, crew(1), slow)
+		tc.sleep(15 * time.Second) // let requests to the partitioned node time out
+		tc.net.HealAll()
+		tc.eventually(5*time.Minute, "a Raft leader", func() bool { return tc.leader() != nil })
+	}, withThreeVoters(1), withWANTiming)
 }

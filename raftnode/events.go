@@ -16,22 +16,24 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// ErrNoReplica means that this sidecar is an agent, which has no replica of the state.
+// ErrNoReplica is returned when this node is a proxy, which has no replica of the state.
 var ErrNoReplica = errors.New("this sidecar has no replica that follows the Raft leader")
 
-// Subscribe follows the events that this node's replica applies after a position, or from now on if
-// after is nil. The first delivery is the whole state if after is nil or an event since then is no
-// longer stored. ctx limits only this call. The error is an *Error, or ErrNoReplica. Then this sidecar
-// can follow a member instead, see EventMembers.
+// Subscribe subscribes to the events that this node's replica applies after the given position, or from now on if
+// after is nil. The first delivery is a snapshot of the state if after is nil or if a later event has already been
+// evicted. The context applies only to this call, not to the subscription.
+//
+// The error is an *Error or ErrNoReplica. In the latter case, the caller can subscribe through a member instead; see
+// [Node.EventSources].
 func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
-	if err := n.admit(); err != nil {
+	if err := n.checkJoined(); err != nil {
 		return nil, err
 	}
-	m := n.replica.Member()
-	if m == nil || !n.links.Replicates() {
+	m := n.replica.Instance()
+	if m == nil || !n.forwarder.IsReplicating() {
 		return nil, ErrNoReplica
 	}
-	if n.replica.FreshAt().IsZero() {
+	if n.replica.LastCaughtUp().IsZero() {
 		return nil, &Error{Code: NotReady,
 			Detail: "this replica has not caught up since its start; ask another sidecar, or again shortly"}
 	}
@@ -43,9 +45,9 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 	return n.feed.Subscribe(memberReplica{n.replica, m}, after, f), nil
 }
 
-// awaitPosition waits until this node's replica has reached a position. It returns at once if the
-// group has not reached it either: then the position is of another group. It returns an error if
-// ctx ends first. The state of this replica would repeat events that the subscriber has seen.
+// awaitPosition waits until this node's replica has reached the given position, because an older snapshot would
+// replay events that the subscriber has already seen. It returns an error if ctx is done first. It does not wait if
+// the cluster has not reached the position either, which means that the position belongs to another cluster.
 func (n *Node) awaitPosition(ctx context.Context, id events.ID) error {
 	if !n.feed.Head().Before(id) {
 		return nil
@@ -61,10 +63,10 @@ func (n *Node) awaitPosition(ctx context.Context, id events.ID) error {
 	return nil
 }
 
-// memberReplica is this node's replica while m takes part in Raft.
+// memberReplica adapts this node's replica to [events.Replica] for as long as the Raft instance m is running.
 type memberReplica struct {
 	*replica.Replica
-	m *replica.Member
+	m *replica.Instance
 }
 
 var _ events.Replica = memberReplica{}
@@ -73,20 +75,20 @@ func (r memberReplica) Snapshot(read func()) lease.Snapshot { return r.Copy(read
 
 func (r memberReplica) Down() <-chan struct{} { return r.m.Down() }
 
-// EventMembers returns the IDs of the members whose events this sidecar may follow, in order of
-// preference: healthy ones in random order, then the Raft leader, because that has the most work,
-// then the others. It returns none if this node has a replica that follows the Raft leader.
-func (n *Node) EventMembers() []string {
+// EventSources returns the IDs of the members from which this node can stream events, in order of preference: healthy
+// followers in random order, then the Raft leader, which is the busiest member, and then unhealthy members. It
+// returns nil if this node has its own replica that follows the Raft leader.
+func (n *Node) EventSources() []string {
 	view := n.peers.View()
-	if view == nil || n.links.Replicates() {
+	if view == nil || n.forwarder.IsReplicating() {
 		return nil
 	}
-	leader := n.links.Leader()
+	leader := n.forwarder.Leader()
 	var preferred, others []string
 	for _, m := range view.Nodes {
 		switch {
-		case m.Role == Agent || m.ID == n.self.ID:
-		case m.Verdict != peers.Well:
+		case m.Role == Proxy || m.ID == n.self.ID:
+		case m.Health != peers.Healthy:
 			others = append(others, m.ID)
 		case m.ID == leader:
 			others = slices.Insert(others, 0, m.ID)
@@ -98,39 +100,39 @@ func (n *Node) EventMembers() []string {
 	return append(preferred, others...)
 }
 
-// DialEvents connects to the event server of a member, see EventListener.
+// DialEvents connects to the event server of a member. See [Node.EventListener].
 func (n *Node) DialEvents(ctx context.Context, member string) (net.Conn, error) {
 	conn, _, err := n.port.Dial(ctx, peer.KindEvents, member)
 	return conn, err
 }
 
-// EventListener returns a listener for the connections that agents open with DialEvents. They come
-// over the peer port, so the peer's identity has been checked. Call it once. Accept fails after
-// Close, and when the node closes.
+// EventListener returns a listener for the connections that proxies open with DialEvents. The connections arrive
+// through the peer port, so the peer's identity has already been verified. It must be called only once. Accept fails
+// after the listener or the node has been closed.
 func (n *Node) EventListener() net.Listener { return n.eventConns }
 
-// connListener is a listener of connections that the peer port accepts.
+// connListener is a net.Listener for connections that the peer port has accepted.
 type connListener struct {
-	addr  net.Addr
-	conns chan net.Conn
-	open  context.Context // ends when the listener or the node closes
-	close context.CancelFunc
+	addr   net.Addr
+	conns  chan net.Conn
+	ctx    context.Context // canceled when the listener or the node closes
+	cancel context.CancelFunc
 }
 
-func newConnListener(node context.Context, addr net.Addr) *connListener {
+func newConnListener(nodeCtx context.Context, addr net.Addr) *connListener {
 	l := &connListener{addr: addr, conns: make(chan net.Conn)}
-	l.open, l.close = context.WithCancel(node)
+	l.ctx, l.cancel = context.WithCancel(nodeCtx)
 	return l
 }
 
-// serve passes a connection to Accept and returns when the acceptor has closed it.
+// serve hands a connection to Accept and blocks until the caller of Accept has closed it.
 func (l *connListener) serve(c net.Conn, _ peer.Hello) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	select {
-	case l.conns <- &passedConn{c, cancel}:
+	case l.conns <- &notifyingConn{c, cancel}:
 		<-ctx.Done()
-	case <-l.open.Done():
+	case <-l.ctx.Done():
 	}
 }
 
@@ -138,25 +140,25 @@ func (l *connListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
 		return c, nil
-	case <-l.open.Done():
+	case <-l.ctx.Done():
 		return nil, net.ErrClosed
 	}
 }
 
 func (l *connListener) Close() error {
-	l.close()
+	l.cancel()
 	return nil
 }
 
 func (l *connListener) Addr() net.Addr { return l.addr }
 
-// passedConn calls closed when it is closed.
-type passedConn struct {
+// notifyingConn is a net.Conn that calls onClose when it is closed.
+type notifyingConn struct {
 	net.Conn
-	closed func()
+	onClose func()
 }
 
-func (c *passedConn) Close() error {
-	defer c.closed()
+func (c *notifyingConn) Close() error {
+	defer c.onClose()
 	return c.Conn.Close()
 }

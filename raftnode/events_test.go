@@ -13,109 +13,109 @@ import (
 	"github.com/sidelock/sidelock/raftnode/events"
 )
 
-// watcherOf follows events through any sidecar, and comes back to any when one fails.
-type watcherOf struct {
-	w     *world
-	rng   *rand.Rand
-	at    *events.ID
-	spans []span
-	seen  map[string]int // how often it came back, found the state, …
+// eventWatcher subscribes to events on a random node and resumes on another random node when the subscription fails.
+type eventWatcher struct {
+	cluster  *testCluster
+	rng      *rand.Rand
+	position *events.ID
+	spans    []eventSpan
+	stats    map[string]int // counts reconnects and snapshots
 }
 
-// span is what a watcher saw between two states.
-type span struct {
+// eventSpan holds the events that a watcher saw between two snapshots.
+type eventSpan struct {
 	state  *lease.Snapshot
-	from   events.ID // the position of the state
+	from   events.ID // the position of the snapshot
 	events []events.Event
 	to     events.ID
 }
 
-func (f *watcherOf) run(until time.Time) {
+func (f *eventWatcher) run(until time.Time) {
 	for time.Now().Before(until) {
-		n := f.w.hosts[f.rng.IntN(len(f.w.hosts))].up()
+		n := f.cluster.hosts[f.rng.IntN(len(f.cluster.hosts))].runningNode()
 		if n == nil {
 			time.Sleep(20 * time.Millisecond)
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(500+f.rng.IntN(4000))*time.Millisecond)
-		sub, err := n.Subscribe(ctx, f.at, events.Filter{})
+		sub, err := n.Subscribe(ctx, f.position, events.Filter{})
 		for err == nil {
 			var d events.Delivery
 			if d, err = sub.Next(ctx); err == nil {
-				f.take(d)
+				f.recordDelivery(d)
 			} else if errors.Is(err, context.DeadlineExceeded) && len(f.spans) > 0 {
 				at := sub.Position()
-				f.at = &at
+				f.position = &at
 				f.spans[len(f.spans)-1].to = at
 			}
 		}
 		cancel()
-		f.seen["came back"]++
+		f.stats["came back"]++
 		away := 20 * time.Millisecond
 		if f.rng.IntN(4) == 0 {
-			away = time.Duration(f.rng.IntN(15_000)) * time.Millisecond // long enough to be forgotten
+			away = time.Duration(f.rng.IntN(15_000)) * time.Millisecond // long enough for its position to be evicted
 		}
 		time.Sleep(away)
 	}
 }
 
-func (f *watcherOf) take(d events.Delivery) {
+func (f *eventWatcher) recordDelivery(d events.Delivery) {
 	id := d.ID
-	f.at = &id
+	f.position = &id
 	if d.State != nil {
-		f.seen["state"]++
-		f.spans = append(f.spans, span{state: d.State, from: d.ID, to: d.ID})
+		f.stats["state"]++
+		f.spans = append(f.spans, eventSpan{state: d.State, from: d.ID, to: d.ID})
 		return
 	}
 	last := &f.spans[len(f.spans)-1]
 	last.events, last.to = append(last.events, d.Events...), d.ID
 }
 
-// TestSubscribersMissNothingAndSeeNothingTwice: through restarts, power cuts, leader changes and
-// installed snapshots, at whatever sidecar they come back to (P12).
-func TestSubscribersMissNothingAndSeeNothingTwice(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		checkWatchers(w, watchThroughWeather(w, 7))
-	}, func(w *world) { w.tune = small })
+// Subscribers see every event exactly once across restarts, power losses, failovers and snapshot installs, whichever
+// node they resume on (P12).
+func TestSubscribe_RandomFaults_NoGapsOrDuplicates(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		checkWatchers(tc, watchUnderNemesis(tc, 7))
+	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
 }
 
-// watchThroughWeather lets clients act and watchers follow, while faults come and go.
-func watchThroughWeather(w *world, seed uint64) []*watcherOf {
+// watchUnderNemesis runs clients and watchers while the nemesis injects faults.
+func watchUnderNemesis(tc *testCluster, seed uint64) []*eventWatcher {
 	until := time.Now().Add(40 * time.Second)
 	var all sync.WaitGroup
 	h := newHistory()
 	for i := range 8 {
-		c := &client{w: w, h: h, name: fmt.Sprintf("client%d", i), rng: rand.New(rand.NewPCG(seed, uint64(i)))}
-		all.Go(func() { c.live(until) })
+		c := &testClient{cluster: tc, history: h, name: fmt.Sprintf("client%d", i), rng: rand.New(rand.NewPCG(seed, uint64(i)))}
+		all.Go(func() { c.run(until) })
 	}
-	var watchers []*watcherOf
+	var watchers []*eventWatcher
 	for i := range 6 {
-		f := &watcherOf{w: w, rng: rand.New(rand.NewPCG(seed+1, uint64(i))), seen: map[string]int{}}
+		f := &eventWatcher{cluster: tc, rng: rand.New(rand.NewPCG(seed+1, uint64(i))), stats: map[string]int{}}
 		watchers = append(watchers, f)
 		all.Go(func() { f.run(until.Add(20 * time.Second)) })
 	}
-	weather := &weather{w: w, rng: rand.New(rand.NewPCG(seed+2, 9)), kinds: map[string]int{}}
-	weather.blow(until)
-	weather.clear()
+	nem := &nemesis{cluster: tc, rng: rand.New(rand.NewPCG(seed+2, 9)), faultCounts: map[string]int{}}
+	nem.run(until)
+	nem.heal()
 	all.Wait()
-	w.t.Logf("faults %v", weather.kinds)
+	tc.t.Logf("faults %v", nem.faultCounts)
 	return watchers
 }
 
 // checkWatchers compares what watchers saw with the log.
-func checkWatchers(w *world, watchers []*watcherOf) {
-	t := w.t
+func checkWatchers(tc *testCluster, watchers []*eventWatcher) {
+	t := tc.t
 	t.Helper()
-	asked := map[uint64][]*span{}
+	asked := map[uint64][]*eventSpan{}
 	for _, f := range watchers {
 		for i := range f.spans {
 			asked[f.spans[i].state.Index()] = append(asked[f.spans[i].state.Index()], &f.spans[i])
 		}
 	}
-	list := lease.Query{Kind: lease.QueryNames, Space: lease.Locks, Limit: lease.MaxListLimit}
-	told := w.ledger.replay(func(index uint64, s *lease.State) {
-		for _, one := range asked[index] {
-			if got, want := fmt.Sprintf("%+v", one.state.Answer(list)), fmt.Sprintf("%+v", s.Answer(list)); got != want {
+	list := lease.Query{Kind: lease.QueryList, Space: lease.Locks, Limit: lease.MaxListLimit}
+	replayed := tc.appliedLog.replay(func(index uint64, s *lease.State) {
+		for _, sp := range asked[index] {
+			if got, want := fmt.Sprintf("%+v", sp.state.Query(list)), fmt.Sprintf("%+v", s.Query(list)); got != want {
 				t.Errorf("the state at index %d is\n%s\nand should be\n%s", index, got, want)
 			}
 		}
@@ -126,27 +126,26 @@ func checkWatchers(w *world, watchers []*watcherOf) {
 	}
 	events, states, spans := 0, 0, 0
 	for _, f := range watchers {
-		states += f.seen["state"]
+		states += f.stats["state"]
 		for _, s := range f.spans {
 			spans++
 			events += len(s.events)
-			checkSpan(t, &s, told)
+			checkSpan(t, &s, replayed)
 		}
 	}
 	t.Logf("%d watchers, %d spans, %d states, %d events, %d in the log, %d restores", len(watchers), spans, states, events,
-		len(told.events), w.restores)
-	if events < len(watchers)*len(told.events)/10 || len(told.events) < 100 || w.restores == 0 || states <= len(watchers) {
+		len(replayed.events), tc.restores)
+	if events < len(watchers)*len(replayed.events)/10 || len(replayed.events) < 100 || tc.restores == 0 || states <= len(watchers) {
 		t.Error("too little happened for this to tell anything")
 	}
 }
 
-// checkSpan compares what a watcher saw with what the log says happened between the same two
-// positions.
-func checkSpan(t *testing.T, s *span, told *tale) {
+// checkSpan compares the events that a watcher saw with those in the log between the same two positions.
+func checkSpan(t *testing.T, s *eventSpan, replayed *logReplay) {
 	t.Helper()
 	var want []string
 	ordinal, index := uint32(0), uint64(0)
-	for _, e := range told.events {
+	for _, e := range replayed.events {
 		if e.index != index {
 			ordinal, index = 0, e.index
 		}
@@ -170,53 +169,53 @@ func checkSpan(t *testing.T, s *span, told *tale) {
 	}
 }
 
-func TestSubscriberWithAForeignPositionBeginsAnew(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
-		for _, h := range w.hosts {
-			sub, err := h.up().Subscribe(within(5*time.Second), &events.ID{Index: 1 << 40, Ordinal: 1}, events.Filter{})
+func TestSubscribe_ForeignPosition_StartsWithSnapshot(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+		for _, h := range tc.hosts {
+			sub, err := h.runningNode().Subscribe(timeoutCtx(5*time.Second), &events.ID{Index: 1 << 40, Ordinal: 1}, events.Filter{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d, err := sub.Next(within(time.Second)); err != nil || d.State == nil {
+			if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.State == nil {
 				t.Errorf("%s: %+v %v", h.name, d, err)
 			}
 		}
 	})
 }
 
-// A state older than the position would repeat events that the client has seen.
-func TestSubscribe_SidecarCutOffBeforePosition_IsRefused(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		h := w.follower()
-		w.sleep(time.Second)
-		w.isolate(h)
-		w.sleep(time.Second)
-		w.mustHold(w.leader(), lockCommand("l", "holder", time.Hour, 1))
-		sub, err := w.leader().up().Subscribe(within(time.Second), nil, events.Filter{})
+// A snapshot older than the position would replay events that the client has already seen.
+func TestSubscribe_PartitionedBeforePosition_IsRejected(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
+		tc.sleep(time.Second)
+		tc.isolate(h)
+		tc.sleep(time.Second)
+		tc.mustAcquire(tc.leader(), lockCommand("l", "holder", time.Hour, 1))
+		sub, err := tc.leader().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		at := sub.Position()
-		if sub, err := h.up().Subscribe(within(time.Second), &at, events.Filter{}); err == nil {
-			d, err := sub.Next(within(time.Second))
+		if sub, err := h.runningNode().Subscribe(timeoutCtx(time.Second), &at, events.Filter{}); err == nil {
+			d, err := sub.Next(timeoutCtx(time.Second))
 			t.Errorf("resumed after %v at %v: %v", at, d.ID, err)
 		}
 	})
 }
 
-func TestSubscription_SidecarCutOff_TellsAge(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		h := w.follower()
-		w.sleep(time.Second)
-		w.isolate(h)
-		w.sleep(2 * time.Minute)
-		sub, err := h.up().Subscribe(within(time.Second), nil, events.Filter{})
+func TestSubscription_Partition_ReportsAge(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
+		tc.sleep(time.Second)
+		tc.isolate(h)
+		tc.sleep(2 * time.Minute)
+		sub, err := h.runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range 4 {
-			if _, err := sub.Next(within(500 * time.Millisecond)); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			if _, err := sub.Next(timeoutCtx(500 * time.Millisecond)); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatal(err)
 			}
 			if age := sub.Age(); age < 2*time.Minute || age > 3*time.Minute {
@@ -226,23 +225,23 @@ func TestSubscription_SidecarCutOff_TellsAge(t *testing.T) {
 	})
 }
 
-func TestSubscriberGetsOnlyWhatItAskedFor(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		sub, err := w.follower().up().Subscribe(within(time.Second), nil, events.Filter{Space: lease.Elections, Prefix: "app."})
+func TestSubscribe_Filter_DeliversOnlyMatchingEvents(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		sub, err := tc.follower().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{Space: lease.Elections, Prefix: "app."})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d, err := sub.Next(within(time.Second)); err != nil || d.State == nil {
+		if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.State == nil {
 			t.Fatalf("%+v %v", d, err)
 		}
-		w.mustHold(w.hosts[0], lockCommand("app.l", "a", time.Hour, 1))
-		w.mustHold(w.hosts[0], candidateCommand("other", "b", time.Hour, 2))
-		w.mustHold(w.hosts[0], candidateCommand("app.e", "c", time.Hour, 3))
-		d, err := sub.Next(within(time.Second))
+		tc.mustAcquire(tc.hosts[0], lockCommand("app.l", "a", time.Hour, 1))
+		tc.mustAcquire(tc.hosts[0], candidateCommand("other", "b", time.Hour, 2))
+		tc.mustAcquire(tc.hosts[0], candidateCommand("app.e", "c", time.Hour, 3))
+		d, err := sub.Next(timeoutCtx(time.Second))
 		if err != nil || len(d.Events) != 1 || d.Events[0].Name != "app.e" || d.Events[0].Kind != lease.EventGranted {
 			t.Errorf("%+v %v", d, err)
 		}
-		if _, err := sub.Next(within(time.Second)); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := sub.Next(timeoutCtx(time.Second)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("more than was asked for: %v", err)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// A node founds a group of one. Nodes that have the same secret can join it.
+// This example bootstraps a single-node cluster. Nodes that have the same secret can join it.
 func ExampleOpen() {
 	dir, err := os.MkdirTemp("", "example-")
 	if err != nil {
@@ -49,6 +49,6 @@ func ExampleOpen() {
 	}
 	granted, err := node.AcquireUntil(ctx, lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "nightly",
 		Lease: "3q2-7wEjRWeJqrvM3e7_AA", Owner: "worker-1", TTL: 15 * time.Second, Limit: 1}, 0, nil)
-	fmt.Println(granted.Standing == lease.Holding, err)
+	fmt.Println(granted.State == lease.Holding, err)
 	// Output: true <nil>
 }

@@ -9,34 +9,33 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// Outside is the part of a search that package raftnode_test provides: the HTTP API of each
-// sidecar, and programs that use it. httpapi imports this package, so tests in this package cannot
-// import httpapi.
-var Outside struct {
-	// Serve serves the API of a node. stop breaks all connections, as the end of the process does.
+// ExternalHooks holds the parts of a simulation that package raftnode_test provides: the HTTP API of each sidecar and
+// the programs that use it. Tests in this package cannot import httpapi, because it imports this package.
+var ExternalHooks struct {
+	// Serve serves a node's API. The stop function breaks all connections, as a process exit does.
 	Serve func(n *Node, clock Clock, l net.Listener) (stop func())
-	// Programs starts programs that run until the storm ends. finish waits for them and checks what
-	// they believed.
-	Programs func(*Storm) (finish func())
+	// Programs starts client programs that run until fault injection stops. The finish function waits for them and
+	// checks the lock ownership that they observed.
+	Programs func(*NemesisRun) (finish func())
 }
 
-// Storm is what the programs of a search know of a storm.
-type Storm struct {
+// NemesisRun describes one period of fault injection to the client programs of a simulation.
+type NemesisRun struct {
 	Net      *simnet.Net
-	Sidecars []StormSidecar
+	Sidecars []SimSidecar
 	Until    time.Time
-	Rand     *rand.Rand // for the caller's goroutine
-	Note     func(format string, args ...any)
-	Fail     func(format string, args ...any)
+	Rand     *rand.Rand // for use by the calling goroutine only
+	Logf     func(format string, args ...any)
+	Errorf   func(format string, args ...any)
 	Count    func(what string, n int)
-	// MustBeFree makes the next calm phase demand that nobody holds a lock.
+	// MustBeFree makes the next heal phase verify that the lock is not held.
 	MustBeFree func(lock string)
 }
 
-// StormSidecar is a sidecar of a storm.
-type StormSidecar struct {
+// SimSidecar is a sidecar that takes part in a NemesisRun.
+type SimSidecar struct {
 	Name  string
-	Clock Clock // of its machine
+	Clock Clock // the clock of its host
 	Up    func() bool
 }
 
@@ -44,30 +43,30 @@ type StormSidecar struct {
 const APIPort = ":5625"
 
 // serveAPI serves the HTTP API of the host's node on the simulated network.
-func (h *host) serveAPI(n *Node) (stop func()) {
-	l, err := h.w.net.Host(h.name).Listen(APIPort)
+func (h *testHost) serveAPI(n *Node) (stop func()) {
+	l, err := h.cluster.net.Host(h.name).Listen(APIPort)
 	if err != nil {
-		h.w.t.Errorf("listen: %v", err)
+		h.cluster.t.Errorf("listen: %v", err)
 		return func() {}
 	}
-	return Outside.Serve(n, h.clock, l)
+	return ExternalHooks.Serve(n, h.clock, l)
 }
 
-// programs starts the programs of a storm.
-func (s *search) programs(until time.Time) (finish func()) {
-	storm := &Storm{
-		Net: s.w.net, Until: until, Rand: rand.New(rand.NewPCG(s.seed, uint64(time.Since(s.begun)))), Note: s.note,
-		Fail: s.fail, Count: s.sum.add,
+// startPrograms starts the client programs for one period of fault injection.
+func (s *simulation) startPrograms(until time.Time) (finish func()) {
+	storm := &NemesisRun{
+		Net: s.cluster.net, Until: until, Rand: rand.New(rand.NewPCG(s.seed, uint64(time.Since(s.startedAt)))), Logf: s.tracef,
+		Errorf: s.errorf, Count: s.stats.add,
 		MustBeFree: func(lock string) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.vain = append(s.vain, lease.Command{Name: lock})
+			s.abandoned = append(s.abandoned, lease.Command{Name: lock})
 		},
 	}
-	for _, b := range s.boxes {
-		if b.ran && !b.obsolete {
-			storm.Sidecars = append(storm.Sidecars, StormSidecar{b.name, b.clock, func() bool { return b.host.up() != nil }})
+	for _, b := range s.hosts {
+		if b.everStarted && !b.obsolete {
+			storm.Sidecars = append(storm.Sidecars, SimSidecar{b.name, b.clock, func() bool { return b.testHost.runningNode() != nil }})
 		}
 	}
-	return Outside.Programs(storm)
+	return ExternalHooks.Programs(storm)
 }

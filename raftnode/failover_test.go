@@ -11,173 +11,172 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// term returns the highest term that a node knows.
-func (w *world) term() (highest uint64) {
-	for _, h := range w.hosts {
-		if n := h.up(); n != nil && n.replica.Member() != nil {
-			highest = max(highest, n.replica.Member().Raft.CurrentTerm())
+// highestTerm returns the highest Raft term of any running node.
+func (tc *testCluster) highestTerm() (highest uint64) {
+	for _, h := range tc.hosts {
+		if n := h.runningNode(); n != nil && n.replica.Instance() != nil {
+			highest = max(highest, n.replica.Instance().Raft.CurrentTerm())
 		}
 	}
 	return highest
 }
 
-// mustFailOver ends the Raft leader with f. Another node must lead after one election, before
-// raft's heartbeat timeout.
-func (w *world) mustFailOver(f func(leader *host)) {
-	w.t.Helper()
-	leader, term, began := w.leader(), w.term(), time.Now()
+// mustFailOver stops the Raft leader with f. Another node must take over after a single election, before Raft's
+// heartbeat timeout.
+func (tc *testCluster) mustFailOver(f func(leader *testHost)) {
+	tc.t.Helper()
+	leader, term, start := tc.leader(), tc.highestTerm(), time.Now()
 	f(leader)
-	w.mustHold(w.follower(), lockCommand("after", fmt.Sprint("client-", term), time.Second, 1))
-	if took := time.Since(began); took >= w.timing.Heartbeat || w.term() != term+1 {
-		w.t.Errorf("acquired after %v, want less than %v; %d elections, want 1", took, w.timing.Heartbeat, w.term()-term)
+	tc.mustAcquire(tc.follower(), lockCommand("after", fmt.Sprint("client-", term), time.Second, 1))
+	if took := time.Since(start); took >= tc.timing.Heartbeat || tc.highestTerm() != term+1 {
+		tc.t.Errorf("acquired after %v, want less than %v; %d elections, want 1", took, tc.timing.Heartbeat, tc.highestTerm()-term)
 	}
 }
 
-func TestFailOver_LeaderKilled_OneElectionAtOnce(t *testing.T) {
+func TestFailover_LeaderKilled_ElectsImmediately(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size, " voters"), func(t *testing.T) {
-			inFakeTime(t, size, func(w *world) {
-				w.mustHold(w.hosts[0], lockCommand("held", "client", time.Minute, 1))
+			runCluster(t, size, func(tc *testCluster) {
+				tc.mustAcquire(tc.hosts[0], lockCommand("held", "client", time.Minute, 1))
 				for range 5 {
-					w.mustFailOver((*host).kill)
-					for _, h := range w.hosts {
-						if h.up() == nil {
+					tc.mustFailOver((*testHost).kill)
+					for _, h := range tc.hosts {
+						if h.runningNode() == nil {
 							h.start()
 						}
 					}
-					w.ready()
-					w.sleep(3 * time.Second)
+					tc.awaitReady()
+					tc.sleep(3 * time.Second)
 				}
-				w.mustHold(w.hosts[0], lockCommand("held", "client", time.Minute, 1))
+				tc.mustAcquire(tc.hosts[0], lockCommand("held", "client", time.Minute, 1))
 			})
 		})
 	}
 }
 
-func TestFailOver_LeaderRestartsAtOnce_OneElectionAtOnce(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
+func TestFailover_LeaderRestarts_ElectsImmediately(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
 		for range 5 {
-			w.sleep(3 * time.Second)
-			leader, follower, term, began := w.leader(), w.follower(), w.term(), time.Now()
+			tc.sleep(3 * time.Second)
+			leader, follower, term, start := tc.leader(), tc.follower(), tc.highestTerm(), time.Now()
 			leader.kill()
 			leader.start()
-			w.mustHold(follower, lockCommand("after", fmt.Sprint("client-", term), time.Second, 1))
-			if took := time.Since(began); took >= w.timing.Heartbeat/2 || w.term() != term+1 {
-				t.Errorf("acquired after %v; %d elections, want 1", took, w.term()-term)
+			tc.mustAcquire(follower, lockCommand("after", fmt.Sprint("client-", term), time.Second, 1))
+			if took := time.Since(start); took >= tc.timing.Heartbeat/2 || tc.highestTerm() != term+1 {
+				t.Errorf("acquired after %v; %d elections, want 1", took, tc.highestTerm()-term)
 			}
-			w.ready()
+			tc.awaitReady()
 		}
 	})
 }
 
-// TestFailOver_LeaderKilled_FewNewConnections: each one costs a TLS handshake, and the election waits
-// for it.
-func TestFailOver_LeaderKilled_FewNewConnections(t *testing.T) {
-	inFakeTime(t, 5, func(w *world) {
+// Each new connection costs a TLS handshake, which delays the election.
+func TestFailover_LeaderKilled_OpensFewConnections(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
 		for _, idle := range []time.Duration{3 * time.Second, 3 * time.Second, 11 * time.Minute} {
-			w.sleep(idle)
-			leader, before := w.leader(), w.net.Dials()
-			w.mustFailOver((*host).kill)
-			if n := w.net.Dials() - before; n > 4*5 {
+			tc.sleep(idle)
+			leader, before := tc.leader(), tc.net.Dials()
+			tc.mustFailOver((*testHost).kill)
+			if n := tc.net.Dials() - before; n > 4*5 {
 				t.Errorf("%d dials by 4 survivors after %v", n, idle)
 			}
 			leader.start()
-			w.ready()
+			tc.awaitReady()
 		}
 	})
 }
 
-func TestFailOver_TwoOfFiveKilled_OneElectionAtOnce(t *testing.T) {
-	inFakeTime(t, 5, func(w *world) {
-		w.mustFailOver(func(leader *host) {
-			w.follower().kill()
+func TestFailover_TwoOfFiveKilled_ElectsImmediately(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
+		tc.mustFailOver(func(leader *testHost) {
+			tc.follower().kill()
 			leader.kill()
 		})
 	})
 }
 
-func TestFailOver_MajorityKilled_NoElection(t *testing.T) {
-	inFakeTime(t, 5, func(w *world) {
-		term := w.term()
-		w.follower().kill()
-		w.follower().kill()
-		w.leader().kill()
-		w.sleep(5 * time.Second)
-		if w.term() != term {
-			t.Errorf("term %d became %d", term, w.term())
+func TestFailover_QuorumKilled_NoElection(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
+		term := tc.highestTerm()
+		tc.follower().kill()
+		tc.follower().kill()
+		tc.leader().kill()
+		tc.sleep(5 * time.Second)
+		if tc.highestTerm() != term {
+			t.Errorf("term %d became %d", term, tc.highestTerm())
 		}
 	})
 }
 
 // The voter with the longest log does not have the greatest ID.
-func TestFailOver_OneVoterHasLongestLog_ItLeads(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
+func TestFailover_VoterWithLongestLog_IsElected(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
 		for range 5 {
-			leader := w.leader()
-			var behind, ahead *host
-			for _, h := range w.hosts {
+			leader := tc.leader()
+			var behind, ahead *testHost
+			for _, h := range tc.hosts {
 				switch {
 				case h == leader:
-				case behind == nil || h.up().raftID() > behind.up().raftID():
+				case behind == nil || h.runningNode().raftID() > behind.runningNode().raftID():
 					behind, ahead = h, behind
 				default:
 					ahead = h
 				}
 			}
-			w.net.Cut(leader.name, behind.name)
-			w.mustHold(leader, lockCommand("last", fmt.Sprint("writer-", w.term()), time.Second, 1))
-			w.mustFailOver(func(leader *host) {
+			tc.net.Cut(leader.name, behind.name)
+			tc.mustAcquire(leader, lockCommand("last", fmt.Sprint("writer-", tc.highestTerm()), time.Second, 1))
+			tc.mustFailOver(func(leader *testHost) {
 				// Let the leader's last message get lost before the link heals. It would be retransmitted
 				// only after a timeout, and by then the leader is dead.
 				synctest.Wait()
-				w.net.HealAll()
+				tc.net.HealAll()
 				leader.kill()
 			})
-			if w.leader() != ahead {
+			if tc.leader() != ahead {
 				t.Error("the voter with the shorter log leads")
 			}
 			leader.start()
-			w.ready()
-			w.sleep(3 * time.Second)
+			tc.awaitReady()
+			tc.sleep(3 * time.Second)
 		}
 	})
 }
 
-func TestFailOver_OneLinkRefused_NoElection(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		leader, follower, term := w.leader(), w.follower(), w.term()
-		w.net.Refuse(follower.name, leader.name)
+func TestFailover_OneLinkRefused_NoElection(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		leader, follower, term := tc.leader(), tc.follower(), tc.highestTerm()
+		tc.net.Refuse(follower.name, leader.name)
 		for range 20 {
-			w.net.Drop(follower.name, leader.name)
-			w.sleep(100 * time.Millisecond)
+			tc.net.ResetConns(follower.name, leader.name)
+			tc.sleep(100 * time.Millisecond)
 		}
-		if w.leader() != leader || w.term() != term {
-			t.Errorf("term %d became %d", term, w.term())
+		if tc.leader() != leader || tc.highestTerm() != term {
+			t.Errorf("term %d became %d", term, tc.highestTerm())
 		}
 	})
 }
 
-// The process is back before another node finds its port closed: the others wait for the heartbeat
+// The leader's process is back before any other node finds its port closed, so the others wait for the heartbeat
 // timeout.
-func TestFailOver_LeaderRestartedAtOnce_NoElectionByHint(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		// With equal logs, the lowest ID refuses nobody its pre-vote.
-		leader := slices.MinFunc(w.hosts, func(a, b *host) int { return cmp.Compare(a.up().raftID(), b.up().raftID()) })
-		if id := leader.up().raftID(); w.leader() != leader {
-			w.leader().up().replica.Member().Raft.LeadershipTransferToServer(id, raft.ServerAddress(id))
+func TestFailover_UnnoticedRestart_WaitsForHeartbeatTimeout(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		// With equal logs, the node with the lowest ID grants every pre-vote.
+		leader := slices.MinFunc(tc.hosts, func(a, b *testHost) int { return cmp.Compare(a.runningNode().raftID(), b.runningNode().raftID()) })
+		if id := leader.runningNode().raftID(); tc.leader() != leader {
+			tc.leader().runningNode().replica.Instance().Raft.LeadershipTransferToServer(id, raft.ServerAddress(id))
 		}
-		w.eventually(time.Second, "the lowest ID leads", func() bool { return w.leader() == leader })
-		w.sleep(time.Second)
-		term := w.term()
-		for _, name := range w.others(leader) {
-			w.net.Delay(name, leader.name, 5*time.Millisecond)
+		tc.eventually(time.Second, "the lowest ID leads", func() bool { return tc.leader() == leader })
+		tc.sleep(time.Second)
+		term := tc.highestTerm()
+		for _, name := range tc.otherHostNames(leader) {
+			tc.net.Delay(name, leader.name, 5*time.Millisecond)
 		}
 		leader.kill()
 		leader.start()
-		w.sleep(w.timing.Heartbeat / 2)
-		if w.term() != term {
-			t.Errorf("an election before the heartbeat timeout: term %d became %d", term, w.term())
+		tc.sleep(tc.timing.Heartbeat / 2)
+		if tc.highestTerm() != term {
+			t.Errorf("an election before the heartbeat timeout: term %d became %d", term, tc.highestTerm())
 		}
-		w.ready()
+		tc.awaitReady()
 	})
 }

@@ -12,188 +12,188 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/health"
 )
 
-// All sidecars stop and one stays dead: the two others grant, so they are ready at once, and a rolling
+// All nodes stop and one stays down. The other two can grant locks, so they are ready immediately, and a rolling
 // update does not wait for the dead one.
-func TestReady_OneVoterStaysDead_IsReadyWithTheLeader(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for _, h := range w.hosts {
+func TestReady_OneVoterStaysDead_OthersAreReady(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for _, h := range tc.hosts {
 			h.crash()
 		}
-		for _, h := range w.hosts[:2] {
+		for _, h := range tc.hosts[:2] {
 			h.start()
 		}
-		for _, h := range w.hosts[:2] {
-			w.eventually(5*time.Second, "it is ready and settled", func() bool {
-				st := h.up().Status()
-				return st.Ready && st.Unsettled == ""
+		for _, h := range tc.hosts[:2] {
+			tc.eventually(5*time.Second, "it is ready and settled", func() bool {
+				st := h.runningNode().Status()
+				return st.Ready && st.RolloutBlocker == ""
 			})
-			if st := h.up().Status(); st.Health.State != AtRisk || !st.Health.Grants {
+			if st := h.runningNode().Status(); st.Health.State != Degraded || !st.Health.Available {
 				t.Errorf("%s says %+v", h.name, st.Health)
 			}
 		}
 	})
 }
 
-// /readyz and `sidelock status` say the same at every moment after a restart. A sidecar without data is ready as
-// an agent, and its replica catches up later, when it becomes a member.
+// /readyz and `sidelock status` agree at every moment after a restart. A node without data is ready as a proxy, and
+// its replica catches up later, when it becomes a member.
 func TestReady_ReplicaCatchesUpLater_StatusAgrees(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		anew := w.follower()
-		anew.crash()
-		anew.startAnew()
+	runCluster(t, 3, func(tc *testCluster) {
+		wiped := tc.follower()
+		wiped.crash()
+		wiped.startWithEmptyDisk()
 		for range 20_000 {
-			w.sleep(time.Millisecond)
-			if st := anew.up().Status(); st.Ready && strings.Contains(st.Health.Says, "has not caught up") {
-				t.Fatalf("it is ready, and says %q", st.Health.Says)
+			tc.sleep(time.Millisecond)
+			if st := wiped.runningNode().Status(); st.Ready && strings.Contains(st.Health.Message, "has not caught up") {
+				t.Fatalf("it is ready, and says %q", st.Health.Message)
 			}
 		}
-		if role := w.roles()[anew.name]; role != Voter {
+		if role := tc.roles()[wiped.name]; role != Voter {
 			t.Errorf("it is a %s", role)
 		}
 	})
 }
 
-// A rolling update waits for a voter that is lost while a new pod starts, but not for ever.
-func TestReady_VoterLostSinceStart_IsUnsettledForAMinute(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		fresh, lost := w.hosts[0], w.hosts[1]
+// A rolling update waits for a voter that fails while a new pod starts, but not forever.
+func TestReady_VoterLostSinceStart_BlocksRolloutForOneMinute(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		fresh, lost := tc.hosts[0], tc.hosts[1]
 		fresh.stop()
 		fresh.start()
 		begun := time.Now()
-		w.sleep(time.Second)
+		tc.sleep(time.Second)
 		lost.crash()
-		w.sleep(10 * time.Second)
-		if st := fresh.up().Status(); !st.Ready || !strings.HasPrefix(st.Unsettled, lost.name) {
-			t.Errorf("ready %v, it waits for %q", st.Ready, st.Unsettled)
+		tc.sleep(10 * time.Second)
+		if st := fresh.runningNode().Status(); !st.Ready || !strings.HasPrefix(st.RolloutBlocker, lost.name) {
+			t.Errorf("ready %v, it waits for %q", st.Ready, st.RolloutBlocker)
 		}
-		w.sleep(settleWithin - time.Since(begun))
-		if st := fresh.up().Status(); st.Unsettled != "" {
-			t.Errorf("after a minute it waits for %q", st.Unsettled)
+		tc.sleep(stabilizeTimeout - time.Since(begun))
+		if st := fresh.runningNode().Status(); st.RolloutBlocker != "" {
+			t.Errorf("after a minute it waits for %q", st.RolloutBlocker)
 		}
 	})
 }
 
-// TestReady_DataLost_IsUnsettledUntilItVotes: the Raft leader notices only at its next look that the earlier self
-// has gone.
-func TestReady_DataLost_IsUnsettledUntilItVotes(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
+// The Raft leader does not notice that the node's predecessor is gone until its next health check.
+func TestReady_DataLost_BlocksRolloutUntilPromoted(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
 		for round := range 10 {
-			w.settled(20*time.Second, 3, 0, 0)
-			anew := w.follower()
-			anew.stop()
-			w.sleep(time.Second + time.Duration(round)*50*time.Millisecond)
-			anew.startAnew()
-			w.eventually(20*time.Second, "it is settled", func() bool {
-				st := anew.up().Status()
-				return st.Ready && st.Unsettled == ""
+			tc.awaitRoles(20*time.Second, 3, 0, 0)
+			wiped := tc.follower()
+			wiped.stop()
+			tc.sleep(time.Second + time.Duration(round)*50*time.Millisecond)
+			wiped.startWithEmptyDisk()
+			tc.eventually(20*time.Second, "it is settled", func() bool {
+				st := wiped.runningNode().Status()
+				return st.Ready && st.RolloutBlocker == ""
 			})
-			if role := w.roles()[anew.name]; role != Voter {
+			if role := tc.roles()[wiped.name]; role != Voter {
 				t.Fatalf("round %d: it is a %s", round, role)
 			}
 		}
-	}, crew(0), func(w *world) { w.timing = LAN })
+	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LAN })
 }
 
-func TestMissedSince_SilentVoter_CountsIfItWasAliveAtTheStart(t *testing.T) {
+func TestDescribeMissingVoter_CountsVotersAliveAtStartup(t *testing.T) {
 	for name, c := range map[string]struct {
 		member Member
 		waits  bool
 	}{
-		"healthy":             {Member{Sidecar: Sidecar{Role: Voter}, Healthy: true}, false},
-		"lost since":          {Member{Sidecar: Sidecar{Role: Voter}, LastContact: 5 * time.Second}, true},
-		"dead before":         {Member{Sidecar: Sidecar{Role: Voter}, LastContact: time.Minute}, false},
-		"never heard of":      {Member{Sidecar: Sidecar{Role: Voter}, LastContact: -1}, false},
-		"a spare":             {Member{Sidecar: Sidecar{Role: Spare}, LastContact: 5 * time.Second}, false},
-		"its own earlier one": {Member{Sidecar: Sidecar{ID: "old", Name: "n1", Role: Voter}, LastContact: time.Minute}, true},
-		"itself, behind":      {Member{Sidecar: Sidecar{ID: "new", Name: "n1", Role: Voter}}, true},
+		"healthy":             {Member{Node: Sidecar{Role: Voter}, Healthy: true}, false},
+		"lost since":          {Member{Node: Sidecar{Role: Voter}, LastContact: 5 * time.Second}, true},
+		"dead before":         {Member{Node: Sidecar{Role: Voter}, LastContact: time.Minute}, false},
+		"never heard of":      {Member{Node: Sidecar{Role: Voter}, LastContact: -1}, false},
+		"a spare":             {Member{Node: Sidecar{Role: NonVoter}, LastContact: 5 * time.Second}, false},
+		"its own earlier one": {Member{Node: Sidecar{ID: "old", Name: "n1", Role: Voter}, LastContact: time.Minute}, true},
+		"itself, behind":      {Member{Node: Sidecar{ID: "new", Name: "n1", Role: Voter}}, true},
 	} {
 		st := &Status{ID: "new", Name: "n1", Members: []Member{c.member}}
-		if why := missedSince(10*time.Second, st); (why != "") != c.waits {
+		if why := describeMissingVoter(10*time.Second, st); (why != "") != c.waits {
 			t.Errorf("%s: it waits for %q", name, why)
 		}
 	}
 }
 
-// endWithoutData ends a node whose data directory was deleted.
-func (h *host) endWithoutData() {
-	n := h.take()
-	h.w.net.Kill(h.name)
+// killWithoutData kills a node whose data directory has been deleted.
+func (h *testHost) killWithoutData() {
+	n := h.detachNode()
+	h.cluster.net.Kill(h.name)
 	synctest.Wait()
 	h.dead.Store(true)
-	_ = n.abandon() // it cannot write
+	_ = n.closeAbruptly() // it cannot write
 	h.dead.Store(false)
 }
 
-// startAnew starts a node on an empty directory.
-func (h *host) startAnew() {
-	h.w.net.Restart(h.name)
+// startWithEmptyDisk starts a node on an empty directory.
+func (h *testHost) startWithEmptyDisk() {
+	h.cluster.net.Restart(h.name)
 	h.dir += "-anew"
 	h.start()
 }
 
-// Two of three data directories are deleted. All say so, and the group replaces the two votes one after
-// the other, before both processes end at their next snapshot.
+// Two of three data directories are deleted. The nodes report it, and the cluster replaces the two voters one at a
+// time, before both processes would exit at their next snapshot.
 func TestDataDirectory_TwoOfThreeDeleted_AreReplacedInTurn(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
-		whole := w.follower()
-		deleted := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == whole }) // with the Raft leader
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+		intact := tc.follower()
+		deleted := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool { return h == intact }) // includes the Raft leader
 		for _, h := range deleted {
-			h.fatals = make(chan error, 1)
+			h.fatalErrs = make(chan error, 1)
 			if err := os.RemoveAll(h.dir); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.eventually(10*time.Second, "the others say it", func() bool {
-			says := whole.up().Status().Health
-			return says.State == AtRisk && (strings.Contains(says.Text(), "the data directory "+deleted[0].dir) ||
-				strings.Contains(says.Text(), "the data directory "+deleted[1].dir))
+		tc.eventually(10*time.Second, "the others say it", func() bool {
+			report := intact.runningNode().Status().Health
+			return report.State == Degraded && (strings.Contains(report.Text(), "the data directory "+deleted[0].dir) ||
+				strings.Contains(report.Text(), "the data directory "+deleted[1].dir))
 		})
 		for range 2 {
-			var ended *host
+			var ended *testHost
 			select {
-			case <-deleted[0].fatals:
+			case <-deleted[0].fatalErrs:
 				ended = deleted[0]
-			case <-deleted[1].fatals:
+			case <-deleted[1].fatalErrs:
 				ended = deleted[1]
 			case <-time.After(time.Minute):
-				t.Fatalf("no vote is replaced: %+v", whole.up().Status())
+				t.Fatalf("no vote is replaced: %+v", intact.runningNode().Status())
 			}
-			w.sleep(10 * time.Second)
-			if st := whole.up().Status(); st.HealthyVoters < 2 {
+			tc.sleep(10 * time.Second)
+			if st := intact.runningNode().Status(); st.HealthyVoters < 2 {
 				t.Fatalf("both were let go at once: %+v", st)
 			}
-			ended.endWithoutData()
-			ended.startAnew()
+			ended.killWithoutData()
+			ended.startWithEmptyDisk()
 		}
-		w.eventually(time.Minute, "the group is healthy", func() bool {
-			st := whole.up().Status()
+		tc.eventually(time.Minute, "the group is healthy", func() bool {
+			st := intact.runningNode().Status()
 			return st.Health.State == Healthy && st.Voters == 3
 		})
-		if w.holders(whole, "l") != 1 {
+		if tc.holderCount(intact, "l") != 1 {
 			t.Error("a lock was lost")
 		}
 	})
 }
 
-// A voter that lost its data is at once no longer listed. The group is healthy only with another one.
-func TestDataDirectory_OneOfThreeDeleted_IsAtRiskUntilReplaced(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		deleted, whole := w.follower(), w.leader()
-		deleted.fatals = make(chan error, 1)
+// A voter that has lost its data is removed immediately. The cluster is not healthy again until another voter
+// replaces it.
+func TestDataDirectory_OneOfThreeDeleted_IsDegradedUntilReplaced(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		deleted, intact := tc.follower(), tc.leader()
+		deleted.fatalErrs = make(chan error, 1)
 		if err := os.RemoveAll(deleted.dir); err != nil {
 			t.Fatal(err)
 		}
-		<-deleted.fatals
-		deleted.endWithoutData()
-		w.eventually(time.Minute, "the vote to be gone", func() bool { return whole.up().Status().Voters == 2 })
-		w.sleep(time.Minute)
-		if h := whole.up().Status().Health; h.State != AtRisk || !strings.Contains(h.Text(), "the group has 2 voters") {
+		<-deleted.fatalErrs
+		deleted.killWithoutData()
+		tc.eventually(time.Minute, "the vote to be gone", func() bool { return intact.runningNode().Status().Voters == 2 })
+		tc.sleep(time.Minute)
+		if h := intact.runningNode().Status().Health; h.State != Degraded || !strings.Contains(h.Text(), "the group has 2 voters") {
 			t.Errorf("with two voters it says %+v", h)
 		}
-		deleted.startAnew()
-		w.eventually(time.Minute, "the group to be healthy", func() bool {
-			st := whole.up().Status()
+		deleted.startWithEmptyDisk()
+		tc.eventually(time.Minute, "the group to be healthy", func() bool {
+			st := intact.runningNode().Status()
 			if st.Health.State == Healthy && st.Voters != 3 {
 				t.Fatalf("healthy with %d voters: %+v", st.Voters, st.Health)
 			}
@@ -202,47 +202,47 @@ func TestDataDirectory_OneOfThreeDeleted_IsAtRiskUntilReplaced(t *testing.T) {
 	})
 }
 
-// Two of three disks are lost while all are down. No sidecar can know it alone: the one with its data
-// meets the new ones at the old names, and tells them.
-func TestDisksLost_TwoOfThree_AllNameRecover(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for _, h := range w.hosts {
+// Two of three disks are lost while all nodes are down. No node can detect that alone: the one that kept its data
+// finds new nodes under the old names and notifies them.
+func TestDisksLost_TwoOfThree_AllSuggestRecovery(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for _, h := range tc.hosts {
 			h.crash()
 		}
-		for _, h := range w.hosts[:2] {
+		for _, h := range tc.hosts[:2] {
 			h.dir += "-empty"
 			h.start()
 		}
-		w.sleep(5 * time.Second)
-		w.hosts[2].start()
-		for _, h := range w.hosts {
-			w.eventually(20*time.Second, h.name+" says it", func() bool {
-				says := h.up().Status().Health
-				return says.State == Stopped && strings.Contains(says.Text(), "n1 and n2 have lost their data") &&
-					strings.Contains(says.Text(), "`sidelock recover` continues with the data of n3")
+		tc.sleep(5 * time.Second)
+		tc.hosts[2].start()
+		for _, h := range tc.hosts {
+			tc.eventually(20*time.Second, h.name+" says it", func() bool {
+				report := h.runningNode().Status().Health
+				return report.State == Unavailable && strings.Contains(report.Text(), "n1 and n2 have lost their data") &&
+					strings.Contains(report.Text(), "`sidelock recover` continues with the data of n3")
 			})
 		}
 	})
 }
 
-// Two of three disks were only not mounted. The advice begins with that, and following it loses nothing.
-func TestDisksUnmounted_TwoOfThree_ReturnWithTheirLocks(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("nightly", "holder", time.Hour, 1))
-		w.sameEverywhere()
-		mounted := map[*host]string{}
-		for _, h := range w.hosts {
+// Two of three disks were merely not mounted. The advice suggests that first, and following it loses no data.
+func TestDisksUnmounted_TwoOfThree_KeepLocksAfterRemount(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("nightly", "holder", time.Hour, 1))
+		tc.checkReplicasConverge()
+		mounted := map[*testHost]string{}
+		for _, h := range tc.hosts {
 			h.stop()
 		}
-		for _, h := range w.hosts[:2] {
+		for _, h := range tc.hosts[:2] {
 			mounted[h] = h.dir
 			h.dir += "-mountpoint"
 		}
-		for _, h := range w.hosts {
+		for _, h := range tc.hosts {
 			h.start()
 		}
-		w.eventually(20*time.Second, "the advice", func() bool {
-			causes := w.hosts[2].up().Status().Health.Causes
+		tc.eventually(20*time.Second, "the advice", func() bool {
+			causes := tc.hosts[2].runningNode().Status().Health.Causes
 			return len(causes) > 0 && strings.HasPrefix(causes[0], "is the data disk mounted on n1 and n2?")
 		})
 		for h, dir := range mounted {
@@ -250,85 +250,85 @@ func TestDisksUnmounted_TwoOfThree_ReturnWithTheirLocks(t *testing.T) {
 			h.dir = dir
 			h.start()
 		}
-		w.eventually(10*time.Second, "a Raft leader", func() bool { return w.leader() != nil })
-		if w.holders(w.hosts[0], "nightly") != 1 {
+		tc.eventually(10*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
+		if tc.holderCount(tc.hosts[0], "nightly") != 1 {
 			t.Error("the lock was lost")
 		}
 	})
 }
 
-// Upgrades and planned restarts are no fault of the network.
-func TestStatus_MemberRestartedInOrder_IsNoLoss(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		leader, other := w.leader(), w.follower()
+// Upgrades and planned restarts must not be reported as network faults.
+func TestStatus_GracefulRestart_IsNotReportedAsLoss(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		leader, other := tc.leader(), tc.follower()
 		for range 4 {
 			other.stop()
-			w.eventually(10*time.Second, "the stop is noticed", func() bool { return leader.up().Status().HealthyVoters == 2 })
+			tc.eventually(10*time.Second, "the stop is noticed", func() bool { return leader.runningNode().Status().HealthyVoters == 2 })
 			other.start()
-			w.eventually(10*time.Second, "it is back", func() bool { return leader.up().Status().HealthyVoters == 3 })
+			tc.eventually(10*time.Second, "it is back", func() bool { return leader.runningNode().Status().HealthyVoters == 3 })
 		}
-		if says := leader.up().Status().Health; strings.Contains(says.Text(), "was lost") {
-			t.Error(says.Text())
+		if report := leader.runningNode().Status().Health; strings.Contains(report.Text(), "was lost") {
+			t.Error(report.Text())
 		}
 	})
 }
 
-// A member that stops in order is a note, and one that crashes is a fault.
-func TestHealth_MemberStoppedInOrder_IsNoted(t *testing.T) {
-	inFakeTime(t, 5, func(w *world) {
-		w.settled(20*time.Second, 5, 0, 0)
-		stopped, crashed := w.leader(), w.follower()
+// A graceful shutdown is reported as a note, and a crash as a fault.
+func TestHealth_GracefulShutdown_IsOnlyNoted(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 5, 0, 0)
+		stopped, crashed := tc.leader(), tc.follower()
 		stopped.stop()
-		rest := w.follower()
-		w.eventually(20*time.Second, "the note", func() bool {
-			h := rest.up().Status().Health
+		rest := tc.follower()
+		tc.eventually(20*time.Second, "the note", func() bool {
+			h := rest.runningNode().Status().Health
 			return h.State == Healthy && len(h.Causes) == 0 && strings.Contains(strings.Join(h.Notes, " "),
 				stopped.name+" was stopped in order")
 		})
 		if crashed == rest {
-			crashed = w.leader()
+			crashed = tc.leader()
 		}
 		crashed.crash()
-		w.eventually(20*time.Second, "the fault", func() bool {
-			h := rest.up().Status().Health
-			return h.State == AtRisk && strings.HasPrefix(strings.Join(h.Causes, " "), crashed.name+" is unreachable")
+		tc.eventually(20*time.Second, "the fault", func() bool {
+			h := rest.runningNode().Status().Health
+			return h.State == Degraded && strings.HasPrefix(strings.Join(h.Causes, " "), crashed.name+" is unreachable")
 		})
 	})
 }
 
-// A group at its limit refuses all new locks, and every sidecar says so: agents, too.
-func TestStatus_LimitReached_SaysFull(t *testing.T) {
-	inFakeTime(t, 4, func(w *world) {
-		w.settled(time.Minute, 3, 0, 1)
-		w.grant("full", lease.FewestLeases)
-		w.do(w.hosts[0], lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxLeases: lease.FewestLeases}})
+// A cluster at its limit rejects all new locks, and every node reports that, including proxies.
+func TestStatus_LimitReached_ReportsFull(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.awaitRoles(time.Minute, 3, 0, 1)
+		tc.acquireLocks("full", lease.MinLeaseLimit)
+		tc.mustSubmit(tc.hosts[0], lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxLeases: lease.MinLeaseLimit}})
 		for _, want := range []health.State{Full, Healthy} {
-			for _, h := range w.hosts {
-				w.eventually(5*time.Second, h.name+" says "+string(want), func() bool {
-					return h.up().Status().Health.State == want
+			for _, h := range tc.hosts {
+				tc.eventually(5*time.Second, h.name+" says "+string(want), func() bool {
+					return h.runningNode().Status().Health.State == want
 				})
 			}
 			if want == Full {
-				w.mustRelease(w.hosts[0], "full0", "full0")
+				tc.mustRelease(tc.hosts[0], "full0", "full0")
 			}
 		}
-	}, crew(0))
+	}, withThreeVoters(0))
 }
 
-// A link that breaks for a few seconds, again and again, is easily well when somebody looks.
-func TestStatus_LinkFlaps_NamesIt(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		leader, other := w.leader(), w.follower()
+// A link that repeatedly fails for a few seconds is likely to be working at the moment that an operator checks.
+func TestStatus_FlappingLink_IsReported(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		leader, other := tc.leader(), tc.follower()
 		for range 3 {
-			w.net.Partition(other.name, leader.name)
-			w.eventually(10*time.Second, "the loss is noticed", func() bool { return leader.up().Status().HealthyVoters == 2 })
-			w.net.HealAll()
-			w.eventually(10*time.Second, "it is back", func() bool { return leader.up().Status().HealthyVoters == 3 })
+			tc.net.Partition(other.name, leader.name)
+			tc.eventually(10*time.Second, "the loss is noticed", func() bool { return leader.runningNode().Status().HealthyVoters == 2 })
+			tc.net.HealAll()
+			tc.eventually(10*time.Second, "it is back", func() bool { return leader.runningNode().Status().HealthyVoters == 3 })
 		}
 		want := other.name + " was lost 3 times within 15 minutes: mend the network between " + other.name + " and " + leader.name
-		for _, h := range w.hosts {
-			w.eventually(5*time.Second, h.name+" remembers", func() bool {
-				st := h.up().Status()
+		for _, h := range tc.hosts {
+			tc.eventually(5*time.Second, h.name+" remembers", func() bool {
+				st := h.runningNode().Status()
 				return strings.Contains(st.Health.Text(), want)
 			})
 		}

@@ -10,28 +10,28 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// How a client's hang-up ends a hold.
+// These options close a hold as a client disconnect does.
 var (
-	hungUpHolding = locks.Ending{Release: true, Told: true, Latest: true}
-	hungUpWaiting = locks.Ending{Release: true, Latest: true}
+	disconnectWhileHolding = locks.CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true}
+	disconnectWhileWaiting = locks.CloseOptions{Release: true, SupersedesEarlier: true}
 )
 
-func (w *world) mustBegin(h *host, c lease.Command, wait time.Duration) locks.Hold {
-	w.t.Helper()
-	hold, out, err := h.up().Hold(within(5*time.Second), c, wait)
+func (tc *testCluster) mustOpenHold(h *testHost, c lease.Command, wait time.Duration) locks.Hold {
+	tc.t.Helper()
+	hold, out, err := h.runningNode().Hold(timeoutCtx(5*time.Second), c, wait)
 	if err != nil || hold == nil {
-		w.t.Fatalf("%s cannot hold %s: %+v %v", c.Owner, c.Name, out, err)
+		tc.t.Fatalf("%s cannot hold %s: %+v %v", c.Owner, c.Name, out, err)
 	}
 	return hold
 }
 
-// comesTo waits until a hold stands like that, and returns how.
-func (w *world) comesTo(h locks.Hold, standing lease.Standing, limit time.Duration, what string) locks.HoldState {
-	w.t.Helper()
+// awaitHoldState waits until a hold reaches the given claim state and returns its full state.
+func (tc *testCluster) awaitHoldState(h locks.Hold, standing lease.ClaimState, limit time.Duration, what string) locks.HoldState {
+	tc.t.Helper()
 	var now locks.HoldState
-	w.eventually(limit, what, func() bool {
+	tc.eventually(limit, what, func() bool {
 		now = h.State()
-		return now.Standing == standing
+		return now.ClaimState == standing
 	})
 	return now
 }
@@ -42,25 +42,25 @@ func candidateCommand(name, who string, ttl time.Duration, attempt uint64) lease
 	return c
 }
 
-func TestHoldLastsAsLongAsItsClientAndNoLonger(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for i, h := range w.hosts {
+func TestHold_LastsUntilClientDisconnects(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for i, h := range tc.hosts {
 			name := fmt.Sprintf("l%d", i)
-			hold := w.mustBegin(h, lockCommand(name, "holder"+name, 2*time.Second, 1), -1)
-			first := w.comesTo(hold, lease.Holding, 0, "a free lock")
-			next := w.hosts[(i+1)%3].background(context.Background(), lockCommand(name, "next"+name, time.Minute, 2), time.Hour)
-			for range 4 { // many times its TTL, through changes of leader
-				w.transfer()
-				w.sleep(3 * time.Second)
+			hold := tc.mustOpenHold(h, lockCommand(name, "holder"+name, 2*time.Second, 1), -1)
+			first := tc.awaitHoldState(hold, lease.Holding, 0, "a free lock")
+			next := tc.hosts[(i+1)%3].acquireAsync(context.Background(), lockCommand(name, "next"+name, time.Minute, 2), time.Hour)
+			for range 4 { // many TTLs, with leadership transfers
+				tc.transferLeadership()
+				tc.sleep(3 * time.Second)
 				now := hold.State()
-				if now.Standing != lease.Holding || now.Token != first.Token || now.ValidFor < time.Second ||
+				if now.ClaimState != lease.Holding || now.Token != first.Token || now.ValidFor < time.Second ||
 					now.ValidFor > 2*time.Second {
 					t.Fatalf("%s: %+v", h.name, now)
 				}
 			}
-			hold.End(hungUpHolding)
+			hold.Close(disconnectWhileHolding)
 			ended := time.Now()
-			w.wantGrant(next, time.Second, "the next in line")
+			tc.wantGrant(next, time.Second, "the next in line")
 			if took := time.Since(ended); took > 200*time.Millisecond {
 				t.Errorf("%s: the next was granted after %v", h.name, took)
 			}
@@ -68,86 +68,85 @@ func TestHoldLastsAsLongAsItsClientAndNoLonger(t *testing.T) {
 	})
 }
 
-func TestHoldsStandInLineAndAreToldTheirPosition(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
+func TestHold_Queue_IsFIFOAndReportsPosition(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
 		var holds []locks.Hold
 		for i := range 5 {
-			holds = append(holds, w.mustBegin(w.hosts[i%3], lockCommand("l", fmt.Sprintf("h%d", i), 3*time.Second, uint64(i+1)),
+			holds = append(holds, tc.mustOpenHold(tc.hosts[i%3], lockCommand("l", fmt.Sprintf("h%d", i), 3*time.Second, uint64(i+1)),
 				-1))
 		}
 		for i := range holds {
-			if now := w.comesTo(holds[i], lease.Holding, time.Second, "its turn"); now.ValidFor < 2*time.Second {
+			if now := tc.awaitHoldState(holds[i], lease.Holding, time.Second, "its turn"); now.ValidFor < 2*time.Second {
 				t.Errorf("%d was granted for %v: the grant was not claimed", i, now.ValidFor)
 			}
 			for k := i + 1; k < len(holds); k++ {
-				w.eventually(5*time.Second, "the position", func() bool { return holds[k].State().Position == k-i })
+				tc.eventually(5*time.Second, "the position", func() bool { return holds[k].State().Position == k-i })
 			}
-			w.sleep(12 * time.Second) // longer than any waiter's lease
-			holds[i].End(hungUpHolding)
+			tc.sleep(12 * time.Second) // longer than any waiter's lease
+			holds[i].Close(disconnectWhileHolding)
 		}
 	})
 }
 
-func TestHoldThatWillNotWaitIsRefusedAndLeavesNothing(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
-		hold, out, err := w.hosts[1].up().Hold(within(time.Second), lockCommand("l", "hasty", time.Minute, 2), 0)
+func TestHold_NoWaitOrTimeout_LeavesQueueEmpty(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+		hold, out, err := tc.hosts[1].runningNode().Hold(timeoutCtx(time.Second), lockCommand("l", "hasty", time.Minute, 2), 0)
 		if hold != nil || err != nil || out.Code != lease.LockHeld {
 			t.Fatalf("%+v %v", out, err)
 		}
-		waited := w.mustBegin(w.hosts[2], lockCommand("l", "patient", time.Minute, 3), 3*time.Second)
-		if now := w.comesTo(waited, lease.Absent, 4*time.Second, "the end of its wait"); now.Lost != locks.WaitOver {
+		waited := tc.mustOpenHold(tc.hosts[2], lockCommand("l", "patient", time.Minute, 3), 3*time.Second)
+		if now := tc.awaitHoldState(waited, lease.Absent, 4*time.Second, "the end of its wait"); now.Lost != locks.WaitTimeout {
 			t.Errorf("%+v", now)
 		}
-		waited.End(hungUpWaiting)
-		w.queued("l", 0)
+		waited.Close(disconnectWhileWaiting)
+		tc.awaitQueueLength("l", 0)
 	})
 }
 
-// TestHolderThatIsCutOffIsToldInTime is what a safe deadline is for, with clocks that run apart
-// (P3, P20).
-func TestHolderThatIsCutOffIsToldInTime(t *testing.T) {
+// A partitioned holder reaches its safe deadline before the lock is granted again, even with clock drift (P3, P20).
+func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		t.Run(fmt.Sprintf("Raft leader %v", leads), func(t *testing.T) {
-			inFakeTime(t, 3, func(w *world) {
-				cut := w.leader()
+			runCluster(t, 3, func(tc *testCluster) {
+				cut := tc.leader()
 				if !leads {
-					cut = w.follower()
+					cut = tc.follower()
 				}
-				for i, h := range w.hosts {
+				for i, h := range tc.hosts {
 					h.clock.setRate(1 + 0.001*float64(i-1))
 				}
-				other := w.hosts[0]
+				other := tc.hosts[0]
 				if other == cut {
-					other = w.hosts[1]
+					other = tc.hosts[1]
 				}
-				hold := w.mustBegin(cut, lockCommand("l", "cut", 10*time.Second, 1), -1)
-				chief := w.mustBegin(cut, candidateCommand("e", "chief", 10*time.Second, 2), -1)
-				next := other.background(context.Background(), lockCommand("l", "next", time.Minute, 3), time.Hour)
-				successor := w.mustBegin(other, candidateCommand("e", "successor", time.Minute, 4), -1)
-				w.sleep(7 * time.Second)
-				if c, o := cut.up().Holds(), other.up().Holds(); c != (locks.HoldCounts{Holding: 2}) || o != (locks.HoldCounts{Waiting: 1}) {
+				hold := tc.mustOpenHold(cut, lockCommand("l", "cut", 10*time.Second, 1), -1)
+				chief := tc.mustOpenHold(cut, candidateCommand("e", "chief", 10*time.Second, 2), -1)
+				next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 3), time.Hour)
+				successor := tc.mustOpenHold(other, candidateCommand("e", "successor", time.Minute, 4), -1)
+				tc.sleep(7 * time.Second)
+				if c, o := cut.runningNode().HoldCounts(), other.runningNode().HoldCounts(); c != (locks.HoldCounts{Holding: 2}) || o != (locks.HoldCounts{Waiting: 1}) {
 					t.Errorf("%+v at one sidecar, %+v at the other", c, o)
 				}
-				w.isolate(cut)
+				tc.isolate(cut)
 
 				var jeopardy bool
-				var inJeopardy int // at most, as it is counted
+				var inJeopardy int // the highest count seen
 				var lost, deposed, granted, led time.Time
 				for granted.IsZero() || led.IsZero() || lost.IsZero() || deposed.IsZero() {
 					now := hold.State()
-					if now.Standing == lease.Absent && lost.IsZero() {
+					if now.ClaimState == lease.Absent && lost.IsZero() {
 						lost = time.Now()
 						if now.Lost != "expired" {
 							t.Errorf("lost for %q", now.Lost)
 						}
 					}
-					jeopardy = jeopardy || now.Standing == lease.Holding && now.ValidFor < 5*time.Second && now.Doubt != lease.OK
-					inJeopardy = max(inJeopardy, cut.up().Holds().Jeopardy)
-					if _, _, leads := cut.up().Leads("e"); !leads && deposed.IsZero() {
+					jeopardy = jeopardy || now.ClaimState == lease.Holding && now.ValidFor < 5*time.Second && now.RenewErr != lease.OK
+					inJeopardy = max(inJeopardy, cut.runningNode().HoldCounts().Jeopardy)
+					if _, _, leads := cut.runningNode().IsLeader("e"); !leads && deposed.IsZero() {
 						deposed = time.Now()
 					}
-					if successor.State().Standing == lease.Holding && led.IsZero() {
+					if successor.State().ClaimState == lease.Holding && led.IsZero() {
 						led = time.Now()
 					}
 					select {
@@ -155,7 +154,7 @@ func TestHolderThatIsCutOffIsToldInTime(t *testing.T) {
 						granted = time.Now()
 					default:
 					}
-					w.sleep(time.Millisecond)
+					tc.sleep(time.Millisecond)
 				}
 				if !lost.Before(granted) || !deposed.Before(led) {
 					t.Errorf("lost %v after the next was granted, deposed %v after the next led", lost.Sub(granted), deposed.Sub(led))
@@ -166,330 +165,325 @@ func TestHolderThatIsCutOffIsToldInTime(t *testing.T) {
 				if !jeopardy || inJeopardy != 2 {
 					t.Errorf("the holder was told of its jeopardy: %v; counted: %d holds, want 2", jeopardy, inJeopardy)
 				}
-				hold.End(hungUpHolding)
-				chief.End(hungUpHolding)
-				successor.End(hungUpHolding)
+				hold.Close(disconnectWhileHolding)
+				chief.Close(disconnectWhileHolding)
+				successor.Close(disconnectWhileHolding)
 			})
 		})
 	}
 }
 
-// TestSuspendedSidecarKnowsThatTimeHasPassed: no renewal can have happened, whatever the timers say
-// (P20).
-func TestSuspendedSidecarKnowsThatTimeHasPassed(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		h := w.follower()
-		hold := w.mustBegin(h, candidateCommand("e", "chief", 10*time.Second, 1), -1)
-		if _, valid, ok := h.up().Leads("e"); !ok || valid < 9*time.Second {
+// After a suspend, the sidecar knows that no renewal can have happened, even though its timers have not fired (P20).
+func TestHold_SidecarSuspended_Expires(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
+		hold := tc.mustOpenHold(h, candidateCommand("e", "chief", 10*time.Second, 1), -1)
+		if _, valid, ok := h.runningNode().IsLeader("e"); !ok || valid < 9*time.Second {
 			t.Fatalf("leads for %v", valid)
 		}
 		h.clock.suspend(11 * time.Second)
-		if _, valid, ok := h.up().Leads("e"); ok {
+		if _, valid, ok := h.runningNode().IsLeader("e"); ok {
 			t.Errorf("leads for %v more after a suspension", valid)
 		}
-		if now := hold.State(); now.Standing != lease.Absent || now.Lost != "expired" {
+		if now := hold.State(); now.ClaimState != lease.Absent || now.Lost != "expired" {
 			t.Errorf("after a suspension %+v", now)
 		}
-		hold.End(hungUpHolding)
+		hold.Close(disconnectWhileHolding)
 	})
 }
 
-// TestWhatTheSidecarEndsIsNotReleased: a drain, a slow reader (P21). The client goes on through
-// another sidecar, and when it hangs up there it has let go.
-func TestWhatTheSidecarEndsIsNotReleased(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for i, h := range w.hosts {
+// When the sidecar closes a hold, because it drains or the client reads too slowly, the lock is not released (P21).
+// The client resumes through another sidecar, and disconnecting there releases the lock.
+func TestHold_ClosedBySidecar_IsNotReleased(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for i, h := range tc.hosts {
 			name := fmt.Sprintf("l%d", i)
-			hold := w.mustBegin(h, lockCommand(name, "holder"+name, time.Minute, 1), -1)
-			waiting := w.mustBegin(h, lockCommand(name, "second"+name, time.Minute, 2), -1)
-			last := w.hosts[(i+2)%3].background(context.Background(), lockCommand(name, "last"+name, time.Minute, 3), time.Hour)
-			w.queued(name, 2)
+			hold := tc.mustOpenHold(h, lockCommand(name, "holder"+name, time.Minute, 1), -1)
+			waiting := tc.mustOpenHold(h, lockCommand(name, "second"+name, time.Minute, 2), -1)
+			last := tc.hosts[(i+2)%3].acquireAsync(context.Background(), lockCommand(name, "last"+name, time.Minute, 3), time.Hour)
+			tc.awaitQueueLength(name, 2)
 			token := hold.State().Token
-			hold.End(locks.Ending{Told: true, Latest: true})
-			waiting.End(locks.Ending{Told: false, Latest: true})
-			w.sleep(8 * time.Second)
-			if info := w.look(name); info.HolderCount != 1 || info.Holders[0].Token != token || info.QueueLength != 2 {
+			hold.Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true})
+			waiting.Close(locks.CloseOptions{GrantDelivered: false, SupersedesEarlier: true})
+			tc.sleep(8 * time.Second)
+			if info := tc.lockInfo(name); info.HolderCount != 1 || info.Holders[0].Token != token || info.QueueLength != 2 {
 				t.Fatalf("%s: the sidecar's end released something: %+v", h.name, info)
 			}
-			resumed := w.mustBegin(w.hosts[(i+1)%3], lockCommand(name, "holder"+name, time.Minute, 4), -1)
-			if now := resumed.State(); now.Standing != lease.Holding || now.Token != token {
+			resumed := tc.mustOpenHold(tc.hosts[(i+1)%3], lockCommand(name, "holder"+name, time.Minute, 4), -1)
+			if now := resumed.State(); now.ClaimState != lease.Holding || now.Token != token {
 				t.Errorf("resumed as %+v", now)
 			}
-			again := w.mustBegin(w.hosts[(i+1)%3], lockCommand(name, "second"+name, time.Minute, 5), -1)
-			if now := again.State(); now.Standing != lease.Waiting || now.Position != 1 {
+			again := tc.mustOpenHold(tc.hosts[(i+1)%3], lockCommand(name, "second"+name, time.Minute, 5), -1)
+			if now := again.State(); now.ClaimState != lease.Waiting || now.Position != 1 {
 				t.Errorf("its place in line is %+v", now)
 			}
-			resumed.End(hungUpHolding)
-			w.comesTo(again, lease.Holding, time.Second, "the second's turn")
-			again.End(hungUpHolding)
-			w.wantGrant(last, time.Second, "the last in line")
+			resumed.Close(disconnectWhileHolding)
+			tc.awaitHoldState(again, lease.Holding, time.Second, "the second's turn")
+			again.Close(disconnectWhileHolding)
+			tc.wantGrant(last, time.Second, "the last in line")
 		}
 	})
 }
 
-// The stream of a hold ends while its sidecar drains, as when the client's API key is replaced.
-// Only its own lease comes in again.
+// A hold's stream closes while its sidecar drains, for example because the client's API key was replaced. The sidecar
+// lets only that hold resume.
 func TestHold_DrainingSidecar_IsResumed(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for i, h := range w.hosts {
+	runCluster(t, 3, func(tc *testCluster) {
+		for i, h := range tc.hosts {
 			name := fmt.Sprintf("l%d", i)
-			c, stranger := lockCommand(name, "holder"+name, 10*time.Second, 1), lockCommand(name, "stranger"+name, time.Minute,
+			c, newcomer := lockCommand(name, "holder"+name, 10*time.Second, 1), lockCommand(name, "stranger"+name, time.Minute,
 				1)
-			c.Given, stranger.Given = lease.GivenLease, lease.GivenLease
-			hold := w.mustBegin(h, c, -1)
+			c.Fields, newcomer.Fields = lease.FieldLease, lease.FieldLease
+			hold := tc.mustOpenHold(h, c, -1)
 			token := hold.State().Token
-			h.up().Drain()
-			hold.End(locks.Ending{Told: true, Latest: true})
+			h.runningNode().Drain()
+			hold.Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true})
 			c.Attempt = 2
-			resumed := w.mustBegin(h, c, -1)
-			w.sleep(time.Minute)
-			if now := resumed.State(); now.Standing != lease.Holding || now.Token != token {
+			resumed := tc.mustOpenHold(h, c, -1)
+			tc.sleep(time.Minute)
+			if now := resumed.State(); now.ClaimState != lease.Holding || now.Token != token {
 				t.Errorf("%s: resumed as %+v", h.name, now)
 			}
-			if _, _, err := h.up().Hold(within(time.Second), stranger, -1); codeOf(err) != Draining {
+			if _, _, err := h.runningNode().Hold(timeoutCtx(time.Second), newcomer, -1); errorCode(err) != Draining {
 				t.Errorf("%s: a new hold: %v", h.name, err)
 			}
 			c.Name += "-another"
-			if _, err := h.up().Acquire(within(time.Second), c, 0); codeOf(err) != Draining {
+			if _, err := h.runningNode().Acquire(timeoutCtx(time.Second), c, 0); errorCode(err) != Draining {
 				t.Errorf("%s: a new acquire with the same lease: %v", h.name, err)
 			}
-			resumed.End(hungUpHolding)
+			resumed.Close(disconnectWhileHolding)
 		}
 	})
 }
 
-// TestHoldOfACrashedSidecarIsResumedAndThenReleasedAtOnce: the attempt that the dead sidecar left
-// must not keep the lock.
-func TestHoldOfACrashedSidecarIsResumedAndThenReleasedAtOnce(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		dead := w.follower()
+// The request left behind by the crashed sidecar must not keep the lock held.
+func TestHold_ResumedAfterCrash_ReleasesImmediately(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		dead := tc.follower()
 		c := lockCommand("l", "holder", time.Hour, 1)
-		token := w.mustBegin(dead, c, -1).State().Token
+		token := tc.mustOpenHold(dead, c, -1).State().Token
 		dead.crash()
-		w.sleep(5 * time.Second)
+		tc.sleep(5 * time.Second)
 		dead.start()
-		w.ready()
+		tc.awaitReady()
 		c.Attempt = 2
-		resumed := w.mustBegin(dead, c, -1)
-		if now := resumed.State(); now.Token != token || now.Standing != lease.Holding {
+		resumed := tc.mustOpenHold(dead, c, -1)
+		if now := resumed.State(); now.Token != token || now.ClaimState != lease.Holding {
 			t.Fatalf("resumed as %+v", now)
 		}
-		resumed.End(hungUpHolding)
-		w.eventually(time.Second, "the lock is free", func() bool { return w.look("l").HolderCount == 0 })
+		resumed.Close(disconnectWhileHolding)
+		tc.eventually(time.Second, "the lock is free", func() bool { return tc.lockInfo("l").HolderCount == 0 })
 	})
 }
 
-// A program takes a lock again through another sidecar, after its own has crashed. The first hold
-// comes back to that one by itself, and then ends.
-func TestHold_ResumedElsewhere_OutlivesTheFirstSidecarsStream(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		first, other := w.follower(), w.leader()
+// After its sidecar crashes, a program resumes a lock through another one. The first hold then reconnects to the
+// restarted sidecar on its own, and closes.
+func TestHold_ResumedElsewhere_OutlivesFirstStream(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		first, other := tc.follower(), tc.leader()
 		c := lockCommand("l", "holder", time.Hour, 1)
-		w.mustBegin(first, c, -1)
+		tc.mustOpenHold(first, c, -1)
 		first.crash()
 		c.Attempt = 2
-		resumed := w.mustBegin(other, c, -1)
+		resumed := tc.mustOpenHold(other, c, -1)
 		first.start()
-		w.ready()
+		tc.awaitReady()
 		c.Attempt = 3
-		w.mustBegin(first, c, -1).End(hungUpHolding)
-		w.sleep(time.Second)
-		if now := resumed.State(); now.Standing != lease.Holding || w.look("l").HolderCount != 1 {
+		tc.mustOpenHold(first, c, -1).Close(disconnectWhileHolding)
+		tc.sleep(time.Second)
+		if now := resumed.State(); now.ClaimState != lease.Holding || tc.lockInfo("l").HolderCount != 1 {
 			t.Errorf("the stream of another sidecar has ended, and the hold is %+v", now)
 		}
-		resumed.End(hungUpHolding)
-		w.eventually(time.Second, "the lock is free", func() bool { return w.look("l").HolderCount == 0 })
+		resumed.Close(disconnectWhileHolding)
+		tc.eventually(time.Second, "the lock is free", func() bool { return tc.lockInfo("l").HolderCount == 0 })
 	})
 }
 
-func TestGrantThatItsClientNeverHeardOfIsGivenBack(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
+func TestHold_UndeliveredGrant_IsUndone(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
 		c := lockCommand("l", "unheard", time.Minute, 1)
 		c.Round = &lease.RoundRequest{Name: "mon"}
-		hold := w.mustBegin(w.follower(), c, -1)
-		hold.End(hungUpWaiting)
-		w.eventually(time.Second, "the lock is free", func() bool { return w.look("l").HolderCount == 0 })
+		hold := tc.mustOpenHold(tc.follower(), c, -1)
+		hold.Close(disconnectWhileWaiting)
+		tc.eventually(time.Second, "the lock is free", func() bool { return tc.lockInfo("l").HolderCount == 0 })
 		c.Attempt = 2
-		heard := w.mustBegin(w.follower(), c, -1) // the same lease: it was as if nothing had happened
-		heard.End(hungUpHolding)
-		w.sleep(time.Second)
-		if last := w.look("l").Round; last == nil || last.Outcome != lease.Lost || last.Run != 1 {
+		heard := tc.mustOpenHold(tc.follower(), c, -1) // the same lease can be used again, as if nothing had happened
+		heard.Close(disconnectWhileHolding)
+		tc.sleep(time.Second)
+		if last := tc.lockInfo("l").Round; last == nil || last.State != lease.Lost || last.Run != 1 {
 			t.Errorf("one run was lost, not %+v", last)
 		}
 	})
 }
 
-func TestHolderLearnsAtOnceThatItWasForcedOut(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for i, h := range w.hosts {
+func TestHold_ForceRelease_NotifiesHolderImmediately(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for i, h := range tc.hosts {
 			name := fmt.Sprintf("l%d", i)
-			hold := w.mustBegin(h, lockCommand(name, "holder"+name, time.Minute, 1), -1)
-			next := w.hosts[(i+1)%3].background(context.Background(), lockCommand(name, "next"+name, time.Minute, 2), time.Hour)
-			w.queued(name, 1)
+			hold := tc.mustOpenHold(h, lockCommand(name, "holder"+name, time.Minute, 1), -1)
+			next := tc.hosts[(i+1)%3].acquireAsync(context.Background(), lockCommand(name, "next"+name, time.Minute, 2), time.Hour)
+			tc.awaitQueueLength(name, 1)
 			force := lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: name, Token: hold.State().Token,
-				Why: "why"}
-			if out, err := w.hosts[(i+2)%3].up().Do(within(time.Second), force); err != nil || out.Code != lease.OK {
+				Message: "why"}
+			if out, err := tc.hosts[(i+2)%3].runningNode().Do(timeoutCtx(time.Second), force); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)
 			}
-			now := w.comesTo(hold, lease.Absent, 200*time.Millisecond, "the news")
-			if now.Lost != "forced" || now.Why != "why" {
+			now := tc.awaitHoldState(hold, lease.Absent, 200*time.Millisecond, "the news")
+			if now.Lost != "forced" || now.Message != "why" {
 				t.Errorf("%+v", now)
 			}
-			hold.End(hungUpHolding) // says nothing to the log: the name is free at the old deadline
+			hold.Close(disconnectWhileHolding) // sends no command; the lock becomes free at the old deadline
 			select {
 			case <-next:
 				t.Fatal("the next was granted while the former holder may still believe")
 			case <-time.After(50 * time.Second):
 			}
-			w.wantGrant(next, 15*time.Second, "the next")
+			tc.wantGrant(next, 15*time.Second, "the next")
 		}
 	})
 }
 
-// TestLossByTheClockGivesNothingUp: a sidecar that is cut off says at its own deadline that it is
-// over. Its client had meanwhile renewed through another sidecar, and holds.
-func TestLossByTheClockGivesNothingUp(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		cut, other := w.follower(), w.leader()
-		hold := w.mustBegin(cut, lockCommand("l", "holder", 10*time.Second, 1), -1)
-		next := other.background(context.Background(), lockCommand("l", "next", time.Minute, 2), time.Hour)
-		w.queued("l", 1)
-		w.isolate(cut)
-		w.sleep(5 * time.Second)
-		w.mustRenew(other, "l", "holder")
-		w.comesTo(hold, lease.Absent, 10*time.Second, "its deadline")
-		hold.End(locks.Ending{Release: true, Told: true, Latest: true})
-		w.net.HealAll()
-		w.ready()
-		w.mustRenew(other, "l", "holder")
+// A partitioned sidecar reports the hold as lost at its own deadline. It must not release the lock, because the
+// client has renewed it through another sidecar in the meantime.
+func TestHold_LocalDeadlinePasses_DoesNotRelease(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		cut, other := tc.follower(), tc.leader()
+		hold := tc.mustOpenHold(cut, lockCommand("l", "holder", 10*time.Second, 1), -1)
+		next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 2), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		tc.isolate(cut)
+		tc.sleep(5 * time.Second)
+		tc.mustRenew(other, "l", "holder")
+		tc.awaitHoldState(hold, lease.Absent, 10*time.Second, "its deadline")
+		hold.Close(locks.CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true})
+		tc.net.HealAll()
+		tc.awaitReady()
+		tc.mustRenew(other, "l", "holder")
 		select {
 		case <-next:
 			t.Error("another was granted what its holder had renewed")
 		case <-time.After(5 * time.Second):
 		}
-		w.wantGrant(next, 10*time.Second, "the next, in its time")
+		tc.wantGrant(next, 10*time.Second, "the next, in its time")
 	})
 }
 
-// TestHangUpAtASidecarThatIsCutOffIsNotForgotten: it is carried when the sidecar is back, long
-// before the TTL.
-func TestHangUpAtASidecarThatIsCutOffIsNotForgotten(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		cut := w.follower()
-		hold := w.mustBegin(cut, lockCommand("l", "holder", time.Hour, 1), -1)
-		w.isolate(cut)
-		hold.End(hungUpHolding)
-		w.sleep(time.Minute)
-		w.net.HealAll()
-		w.ready()
-		w.eventually(3*time.Second, "the lock is free", func() bool { return w.look("l").HolderCount == 0 })
+// The release is sent when the partition heals, long before the TTL expires.
+func TestHold_DisconnectDuringPartition_ReleasesAfterHeal(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		cut := tc.follower()
+		hold := tc.mustOpenHold(cut, lockCommand("l", "holder", time.Hour, 1), -1)
+		tc.isolate(cut)
+		hold.Close(disconnectWhileHolding)
+		tc.sleep(time.Minute)
+		tc.net.HealAll()
+		tc.awaitReady()
+		tc.eventually(3*time.Second, "the lock is free", func() bool { return tc.lockInfo("l").HolderCount == 0 })
 	})
 }
 
-// TestResumedHoldThatHungUpUnheardLeavesWhatWasHeardBefore (P3, P21).
-func TestResumedHoldThatHungUpUnheardLeavesWhatWasHeardBefore(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		first, second := w.hosts[0], w.hosts[1]
+// A resumed hold that disconnects before it delivers the grant must not undo the grant that an earlier hold delivered
+// (P3, P21).
+func TestHold_UndeliveredResume_KeepsEarlierGrant(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		first, second := tc.hosts[0], tc.hosts[1]
 		c := lockCommand("l", "holder", time.Minute, 1)
-		w.mustBegin(first, c, -1).End(locks.Ending{Told: true, Latest: true}) // drained
-		for n, e := range []locks.Ending{{Release: true}, {Release: true, Latest: true}} {
+		tc.mustOpenHold(first, c, -1).Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true}) // drained
+		for n, e := range []locks.CloseOptions{{Release: true}, {Release: true, SupersedesEarlier: true}} {
 			c.Attempt = uint64(2 + n)
-			w.mustBegin(second, c, -1).End(e)
-			w.sleep(time.Second)
-			if w.look("l").HolderCount != 1 {
+			tc.mustOpenHold(second, c, -1).Close(e)
+			tc.sleep(time.Second)
+			if tc.lockInfo("l").HolderCount != 1 {
 				t.Fatalf("%+v gave the lock away", e)
 			}
 		}
 	})
 }
 
-// TestKeeperRenewsManyHoldsInFewCommands counts log entries: they grow with sidecars and time, and
-// not with leases.
-func TestKeeperRenewsManyHoldsInFewCommands(t *testing.T) {
+// The number of log entries grows with the number of sidecars and with time, but not with the number of leases.
+func TestHold_ManyHolds_RenewsInBatches(t *testing.T) {
 	const holds = 300
-	inFakeTime(t, 3, func(w *world) {
-		h := w.follower()
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
 		var all []locks.Hold
 		for i := range holds {
-			all = append(all, w.mustBegin(h, lockCommand(fmt.Sprintf("l%d", i), fmt.Sprintf("h%d", i), 15*time.Second, 1), -1))
+			all = append(all, tc.mustOpenHold(h, lockCommand(fmt.Sprintf("l%d", i), fmt.Sprintf("h%d", i), 15*time.Second, 1), -1))
 		}
-		w.sleep(10 * time.Second)
-		before := w.leader().up().replica.Applied()
+		tc.sleep(10 * time.Second)
+		before := tc.leader().runningNode().replica.Applied()
 		const minute = 60
-		w.sleep(minute * time.Second)
+		tc.sleep(minute * time.Second)
 		ticks := uint64(minute * 4)
-		if grew := w.leader().up().replica.Applied() - before; grew > ticks+minute*4 {
+		if grew := tc.leader().runningNode().replica.Applied() - before; grew > ticks+minute*4 {
 			t.Errorf("%d entries in a minute, for %d holds", grew, holds)
 		}
 		for _, one := range all {
-			if now := one.State(); now.Standing != lease.Holding || now.ValidFor < 9*time.Second {
+			if now := one.State(); now.ClaimState != lease.Holding || now.ValidFor < 9*time.Second {
 				t.Fatalf("%+v", now)
 			}
-			one.End(hungUpHolding)
+			one.Close(disconnectWhileHolding)
 		}
-		w.eventually(5*time.Second, "all are released", func() bool { return w.leader().up().Counts().Leases == 0 })
+		tc.eventually(5*time.Second, "all are released", func() bool { return tc.leader().runningNode().Counts().Leases == 0 })
 	})
 }
 
-// TestOlderStreamsEndIsNotTheEndOfALead: a client opens a second stream at the same sidecar and
-// then closes the first.
-func TestOlderStreamsEndIsNotTheEndOfALead(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		h := w.follower()
+// A client opens a second stream on the same sidecar and then closes the first.
+func TestHold_OlderStreamCloses_KeepsLeadership(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
 		c := candidateCommand("e", "chief", 30*time.Second, 1)
-		first := w.mustBegin(h, c, -1)
+		first := tc.mustOpenHold(h, c, -1)
 		c.Attempt = 2
-		second := w.mustBegin(h, c, -1)
-		first.End(hungUpHolding)
+		second := tc.mustOpenHold(h, c, -1)
+		first.Close(disconnectWhileHolding)
 		for range 20 {
-			if _, _, ok := h.up().Leads("e"); !ok {
+			if _, _, ok := h.runningNode().IsLeader("e"); !ok {
 				t.Fatal("the sidecar says that none leads")
 			}
-			w.sleep(time.Second)
+			tc.sleep(time.Second)
 		}
-		second.End(hungUpHolding)
-		if _, _, ok := h.up().Leads("e"); ok {
+		second.Close(disconnectWhileHolding)
+		if _, _, ok := h.runningNode().IsLeader("e"); ok {
 			t.Error("leading still, when the last stream was closed")
 		}
 	})
 }
 
-// Two streams with one lease are open at a sidecar. The client of either may act on what it was
-// told.
+// Two streams with the same lease are open on one sidecar. The client of either may be relying on the grant.
 func TestHold_TwoStreams_LastsUntilBothAreClosed(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		h := w.follower()
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
 		c := lockCommand("l", "holder", time.Hour, 1)
-		older := w.mustBegin(h, c, -1)
+		older := tc.mustOpenHold(h, c, -1)
 		c.Attempt = 2
-		newer := w.mustBegin(h, c, -1)
-		newer.End(hungUpHolding)
-		w.sleep(time.Second)
-		if now := older.State(); now.Standing != lease.Holding || w.look("l").HolderCount != 1 {
+		newer := tc.mustOpenHold(h, c, -1)
+		newer.Close(disconnectWhileHolding)
+		tc.sleep(time.Second)
+		if now := older.State(); now.ClaimState != lease.Holding || tc.lockInfo("l").HolderCount != 1 {
 			t.Errorf("the other stream is open, and the hold is %+v", now)
 		}
-		older.End(hungUpHolding)
-		w.eventually(time.Second, "the lock is free", func() bool { return w.look("l").HolderCount == 0 })
+		older.Close(disconnectWhileHolding)
+		tc.eventually(time.Second, "the lock is free", func() bool { return tc.lockInfo("l").HolderCount == 0 })
 	})
 }
 
-// The sidecar of a waiter is paused. Its client has come, gone and come again elsewhere.
-func TestHold_WaitsThroughTwoSidecars_KeepsOnePlace(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+// A waiter's sidecar is paused. Its client connects to another sidecar, disconnects, and connects again.
+func TestHold_WaitsThroughTwoSidecars_KeepsOneClaim(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
 		c := lockCommand("l", "waiter", time.Minute, 2)
-		paused := w.mustBegin(w.hosts[1], c, -1)
+		paused := tc.mustOpenHold(tc.hosts[1], c, -1)
 		c.Attempt = 3
-		w.mustBegin(w.hosts[2], c, -1).End(hungUpWaiting)
-		w.queued("l", 1) // through the paused one
+		tc.mustOpenHold(tc.hosts[2], c, -1).Close(disconnectWhileWaiting)
+		tc.awaitQueueLength("l", 1) // still queued through the paused sidecar
 		c.Attempt = 4
-		again := w.mustBegin(w.hosts[2], c, -1)
-		w.sleep(5 * time.Second)
-		paused.End(hungUpWaiting)
-		w.sleep(time.Second)
-		w.queued("l", 1)
-		w.mustRelease(w.hosts[0], "l", "holder")
-		w.comesTo(again, lease.Holding, time.Second, "its turn")
-		again.End(hungUpHolding)
+		again := tc.mustOpenHold(tc.hosts[2], c, -1)
+		tc.sleep(5 * time.Second)
+		paused.Close(disconnectWhileWaiting)
+		tc.sleep(time.Second)
+		tc.awaitQueueLength("l", 1)
+		tc.mustRelease(tc.hosts[0], "l", "holder")
+		tc.awaitHoldState(again, lease.Holding, time.Second, "its turn")
+		again.Close(disconnectWhileHolding)
 	})
 }

@@ -8,35 +8,35 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-func TestBeyondItsQueueALeaderSaysOverloaded(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		l, f := w.leader(), w.follower()
-		w.mustHold(l, lockCommand("l", "holder", w.timing.MinTTL*60, 1))
-		w.mustHold(f, lockCommand("m", "other", w.timing.MinTTL*60, 1))
-		r := l.up().replica.Leading()
-		l.clock.freeze() // the batcher takes nothing
-		w.sleep(500 * time.Millisecond)
+func TestBackpressure_QueueFull_RejectsAsOverloaded(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", tc.timing.MinTTL*60, 1))
+		tc.mustAcquire(f, lockCommand("m", "other", tc.timing.MinTTL*60, 1))
+		r := l.runningNode().replica.Leading()
+		l.clock.freeze() // stall the batcher
+		tc.sleep(500 * time.Millisecond)
 		filling := func() *replica.Proposal {
 			return &replica.Proposal{Command: []byte{0}, Done: func(lease.Result, error) {}}
 		}
 		var all []*replica.Proposal
-		for p := filling(); r.Push(p, replica.Rank{}) == nil; p = filling() {
+		for p := filling(); r.Push(p, replica.QueueOptions{}) == nil; p = filling() {
 			all = append(all, p)
 		}
-		for _, h := range []*host{l, f} {
-			if _, err := h.up().Acquire(within(time.Second), lockCommand("n", "late"+h.name, w.timing.MinTTL, 1),
-				0); codeOf(err) != Overloaded {
+		for _, h := range []*testHost{l, f} {
+			if _, err := h.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("n", "late"+h.name, tc.timing.MinTTL, 1),
+				0); errorCode(err) != Overloaded {
 				t.Errorf("%s: %v", h.name, err)
 			}
 		}
 		back := make(chan error, 1)
 		go func() {
-			_, err := f.up().Do(within(10*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "m",
-				Lease: leaseOf("other")})
+			_, err := f.runningNode().Do(timeoutCtx(10*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "m",
+				Lease: leaseIDFor("other")})
 			back <- err
 		}()
-		w.sleep(250 * time.Millisecond)
-		for _, p := range all { // they are no commands
+		tc.sleep(250 * time.Millisecond)
+		for _, p := range all { // the filler proposals are not valid commands
 			p.Claim()
 		}
 		l.clock.thaw()

@@ -20,76 +20,77 @@ const (
 // slowFSM delays each entry that a host applies, without holding a lock that would stop fake time.
 type slowFSM struct{ perEntry atomic.Int64 }
 
-func (s *slowFSM) install(h *host) {
-	h.deps = func(d *Deps) {
-		d.spy.BeforeApply = func(*raft.Log) { time.Sleep(time.Duration(s.perEntry.Load())) }
+func (s *slowFSM) install(h *testHost) {
+	h.configureDeps = func(d *Deps) {
+		d.testHooks.BeforeApply = func(*raft.Log) { time.Sleep(time.Duration(s.perEntry.Load())) }
 	}
 }
 
 // restartReplaying restarts the follower that would win an election, with a log that takes replayTime to
 // apply. It returns when that follower knows that its log is committed.
-func (w *world) restartReplaying(downtime time.Duration) (replaying, upToDate *host) {
-	followers := w.followersByPrecedence()
-	w.fillLog()
+func (tc *testCluster) restartReplaying(downtime time.Duration) (replaying, upToDate *testHost) {
+	followers := tc.followersByPrecedence()
+	tc.fillLog()
 	followers[0].kill()
-	w.sleep(downtime)
-	w.startReplaying(followers[0], replayTime)
+	tc.sleep(downtime)
+	tc.startReplaying(followers[0], replayTime)
 	return followers[0], followers[1]
 }
 
 // followersByPrecedence returns the voters other than the leader, greatest ID first.
-func (w *world) followersByPrecedence() []*host {
-	leader := w.leader()
-	followers := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool {
-		return h == leader || h.up().Status().Role != Voter
+func (tc *testCluster) followersByPrecedence() []*testHost {
+	leader := tc.leader()
+	followers := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool {
+		return h == leader || h.runningNode().Status().Role != Voter
 	})
-	slices.SortFunc(followers, func(a, b *host) int { return cmp.Compare(b.up().self.ID, a.up().self.ID) })
+	slices.SortFunc(followers, func(a, b *testHost) int { return cmp.Compare(b.runningNode().self.ID, a.runningNode().self.ID) })
 	return followers
 }
 
 // fillLog commits replayEntries entries.
-func (w *world) fillLog() {
-	leader := w.leader()
+func (tc *testCluster) fillLog() {
+	leader := tc.leader()
 	for range replayEntries {
-		w.do(leader, lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
+		tc.mustSubmit(leader, lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
 	}
-	w.sleep(time.Second)
+	tc.sleep(time.Second)
 }
 
-// startReplaying starts h with a state machine that needs total for replayEntries, and waits until it has begun.
-func (w *world) startReplaying(h *host, total time.Duration) {
+// startReplaying starts h with a state machine that takes total to apply replayEntries entries, and waits until the
+// replay has started.
+func (tc *testCluster) startReplaying(h *testHost, total time.Duration) {
 	slow := new(slowFSM)
 	slow.perEntry.Store(int64(total / replayEntries))
 	slow.install(h)
 	n := h.start()
-	w.eventually(3*time.Second+total/10, "the replay begins", func() bool { return n.replica.Applied() > 10 })
+	tc.eventually(3*time.Second+total/10, "the replay begins", func() bool { return n.replica.Applied() > 10 })
 }
 
 // timeToGrant returns how long it takes until a lock is granted through h.
-func (w *world) timeToGrant(h *host) time.Duration {
-	began := time.Now()
-	if out, err := h.up().Acquire(within(time.Minute), lockCommand("probe", "probe", time.Hour, 1), 0); err != nil || out.Code != lease.OK {
-		w.t.Fatalf("acquire: %+v, %v", out, err)
+func (tc *testCluster) timeToGrant(h *testHost) time.Duration {
+	start := time.Now()
+	if out, err := h.runningNode().Acquire(timeoutCtx(time.Minute), lockCommand("probe", "probe", time.Hour, 1), 0); err != nil || out.Code != lease.OK {
+		tc.t.Fatalf("acquire: %+v, %v", out, err)
 	}
-	return time.Since(began)
+	return time.Since(start)
 }
 
-// After a long downtime, the leader still considers the member silent when it first responds.
+// After a long downtime, the leader still considers the member unreachable when it first responds.
 func TestReplay_RestartedVoter_IsNeitherReadyNorHealthy(t *testing.T) {
 	for _, downtime := range []time.Duration{0, 5 * time.Second} {
 		t.Run(downtime.String(), func(t *testing.T) {
-			inFakeTime(t, 3, func(w *world) {
-				h, _ := w.restartReplaying(downtime)
-				n, leader := h.up(), w.leader().up()
-				w.sleep(time.Second)
-				for end := leader.replica.Applied(); n.replica.Applied() < end; w.sleep(50 * time.Millisecond) {
+			runCluster(t, 3, func(tc *testCluster) {
+				h, _ := tc.restartReplaying(downtime)
+				n, leader := h.runningNode(), tc.leader().runningNode()
+				tc.sleep(time.Second)
+				for end := leader.replica.Applied(); n.replica.Applied() < end; tc.sleep(50 * time.Millisecond) {
 					own, seen := n.Status(), leader.Status()
 					if n.replica.Applied() < end && (own.Ready || own.AppliedIndex >= end || seen.HealthyVoters != 2) {
 						t.Fatalf("at entry %d of %d: ready %v, applied index %d, %d healthy voters", n.replica.Applied(), end,
 							own.Ready, own.AppliedIndex, seen.HealthyVoters)
 					}
 				}
-				w.eventually(2*time.Second, "ready and healthy", func() bool {
+				tc.eventually(2*time.Second, "ready and healthy", func() bool {
 					return n.Status().Ready && leader.Status().HealthyVoters == 3
 				})
 			})
@@ -97,142 +98,144 @@ func TestReplay_RestartedVoter_IsNeitherReadyNorHealthy(t *testing.T) {
 	}
 }
 
-func TestReplay_LeaderEnds_UpToDateVoterTakesOver(t *testing.T) {
-	for name, end := range map[string]func(*host){"killed": (*host).kill, "stopped": (*host).stop} {
+func TestReplay_LeaderStops_UpToDateVoterTakesOver(t *testing.T) {
+	for name, end := range map[string]func(*testHost){"killed": (*testHost).kill, "stopped": (*testHost).stop} {
 		for _, size := range []int{3, 5} {
 			t.Run(fmt.Sprint(name, size), func(t *testing.T) {
-				inFakeTime(t, size, func(w *world) {
-					replaying, upToDate := w.restartReplaying(0)
-					w.sleep(LAN.Heartbeat)
-					term := w.leader().up().Status().Term
-					end(w.leader())
-					took := w.timeToGrant(upToDate)
-					if now := w.leader(); took > LAN.Heartbeat/2 || now == replaying || now.up().Status().Term != term+1 {
-						t.Errorf("%s leads after %v, in term %d after %d", now.name, took, now.up().Status().Term, term)
+				runCluster(t, size, func(tc *testCluster) {
+					replaying, upToDate := tc.restartReplaying(0)
+					tc.sleep(LAN.Heartbeat)
+					term := tc.leader().runningNode().Status().Term
+					end(tc.leader())
+					took := tc.timeToGrant(upToDate)
+					if now := tc.leader(); took > LAN.Heartbeat/2 || now == replaying || now.runningNode().Status().Term != term+1 {
+						t.Errorf("%s leads after %v, in term %d after %d", now.name, took, now.runningNode().Status().Term, term)
 					}
-				}, func(w *world) { w.timing = LAN })
+				}, func(tc *testCluster) { tc.timing = LAN })
 			})
 		}
 	}
 }
 
 // After the loss of a machine, raft's own timeout can elect any voter.
-func TestReplay_ReplayingVoterElected_HandsOver(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		replaying, upToDate := w.restartReplaying(0)
-		id := replaying.up().raftID()
-		if err := w.leader().up().replica.Member().Raft.LeadershipTransferToServer(id, raft.ServerAddress(id)).Error(); err != nil {
+func TestReplay_ReplayingVoterElected_TransfersLeadership(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		replaying, upToDate := tc.restartReplaying(0)
+		id := replaying.runningNode().raftID()
+		if err := tc.leader().runningNode().replica.Instance().Raft.LeadershipTransferToServer(id, raft.ServerAddress(id)).Error(); err != nil {
 			t.Fatal(err)
 		}
-		w.eventually(time.Second, "the replaying voter is elected", replaying.up().replica.IsRaftLeader)
-		if took := w.timeToGrant(upToDate); took > 2*LAN.Election {
+		tc.eventually(time.Second, "the replaying voter is elected", replaying.runningNode().replica.IsRaftLeader)
+		if took := tc.timeToGrant(upToDate); took > 2*LAN.Election {
 			t.Errorf("granted after %v", took)
 		}
-	}, func(w *world) { w.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LAN })
 }
 
 // A follower receives entries without backpressure, so it can fall behind without a restart.
 func TestHealth_StateMachineLags_VoterIsUnhealthy(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		h, slow := w.follower(), new(slowFSM)
+	runCluster(t, 3, func(tc *testCluster) {
+		h, slow := tc.follower(), new(slowFSM)
 		h.stop()
 		slow.install(h)
 		h.start()
-		leader := w.leader()
-		healthy := func(want int) func() bool { return func() bool { return leader.up().Status().HealthyVoters == want } }
-		w.ready()
-		w.eventually(5*time.Second, "all voters are healthy", healthy(3))
+		leader := tc.leader()
+		healthy := func(want int) func() bool {
+			return func() bool { return leader.runningNode().Status().HealthyVoters == want }
+		}
+		tc.awaitReady()
+		tc.eventually(5*time.Second, "all voters are healthy", healthy(3))
 		slow.perEntry.Store(int64(replayTime / replayEntries))
 		for range replayEntries {
-			w.do(leader, lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
+			tc.mustSubmit(leader, lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
 		}
-		w.eventually(5*time.Second, "the slow voter is unhealthy", healthy(2))
-		w.eventually(replayTime, "it is healthy again", healthy(3))
+		tc.eventually(5*time.Second, "the slow voter is unhealthy", healthy(2))
+		tc.eventually(replayTime, "it is healthy again", healthy(3))
 	})
 }
 
 func TestReplay_BothSurvivorsReplay_OneIsElected(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.fillLog()
-		leader, followers := w.leader(), w.followersByPrecedence()
-		w.net.Delay(followers[0].name, followers[1].name, time.Millisecond)
-		w.net.Delay(followers[1].name, followers[0].name, time.Millisecond)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.fillLog()
+		leader, followers := tc.leader(), tc.followersByPrecedence()
+		tc.net.Delay(followers[0].name, followers[1].name, time.Millisecond)
+		tc.net.Delay(followers[1].name, followers[0].name, time.Millisecond)
 		for _, h := range followers {
 			h.kill()
-			w.startReplaying(h, replayTime)
+			tc.startReplaying(h, replayTime)
 		}
-		w.sleep(LAN.Heartbeat)
-		term := leader.up().Status().Term
+		tc.sleep(LAN.Heartbeat)
+		term := leader.runningNode().Status().Term
 		leader.kill()
-		w.eventually(LAN.Heartbeat/2, "the greater ID is elected", followers[0].up().replica.IsRaftLeader)
-		if now := followers[0].up().Status().Term; now != term+1 {
+		tc.eventually(LAN.Heartbeat/2, "the greater ID is elected", followers[0].runningNode().replica.IsRaftLeader)
+		if now := followers[0].runningNode().Status().Term; now != term+1 {
 			t.Errorf("term %d after %d", now, term)
 		}
-		w.sleep(replayTime)
-	}, func(w *world) { w.timing = LAN })
+		tc.sleep(replayTime)
+	}, func(tc *testCluster) { tc.timing = LAN })
 }
 
 // Only a replay costs a voter its precedence. If waiting did, both survivors could campaign at once.
-func TestFailOver_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
+func TestFailover_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
 	for late := LAN.Heartbeat / 4; late < LAN.Heartbeat/4+16*time.Millisecond; late += 2 * time.Millisecond {
 		t.Run(late.String(), func(t *testing.T) {
-			inFakeTime(t, 3, func(w *world) {
-				leader, followers := w.leader(), w.followersByPrecedence()
-				w.net.Delay(leader.name, followers[0].name, late)
-				w.net.Delay(followers[0].name, followers[1].name, 3*time.Millisecond)
-				w.net.Delay(followers[1].name, followers[0].name, 3*time.Millisecond)
-				w.sleep(5 * time.Second)
-				term := leader.up().Status().Term
+			runCluster(t, 3, func(tc *testCluster) {
+				leader, followers := tc.leader(), tc.followersByPrecedence()
+				tc.net.Delay(leader.name, followers[0].name, late)
+				tc.net.Delay(followers[0].name, followers[1].name, 3*time.Millisecond)
+				tc.net.Delay(followers[1].name, followers[0].name, 3*time.Millisecond)
+				tc.sleep(5 * time.Second)
+				term := leader.runningNode().Status().Term
 				leader.kill()
-				took := w.timeToGrant(followers[1])
-				if now := w.leader().up().Status().Term; now != term+1 {
+				took := tc.timeToGrant(followers[1])
+				if now := tc.leader().runningNode().Status().Term; now != term+1 {
 					t.Errorf("granted after %v, in term %d after %d", took, now, term)
 				}
-			}, func(w *world) { w.timing = LAN })
+			}, func(tc *testCluster) { tc.timing = LAN })
 		})
 	}
 }
 
 func TestReplay_EntriesMissedWhileDown_NotReadyBeforeApplied(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		h, leader := w.follower(), w.leader()
-		w.sleep(time.Second)
-		had := h.up().Status().LastIndex
+	runCluster(t, 3, func(tc *testCluster) {
+		h, leader := tc.follower(), tc.leader()
+		tc.sleep(time.Second)
+		had := h.runningNode().Status().LastIndex
 		h.kill()
-		w.sleep(5 * time.Second)
-		w.fillLog()
-		w.net.Delay(leader.name, h.name, time.Millisecond)
-		h.deps = func(d *Deps) {
-			d.spy.BeforeApply = func(e *raft.Log) {
+		tc.sleep(5 * time.Second)
+		tc.fillLog()
+		tc.net.Delay(leader.name, h.name, time.Millisecond)
+		h.configureDeps = func(d *Deps) {
+			d.testHooks.BeforeApply = func(e *raft.Log) {
 				if e.Index > had {
 					time.Sleep(replayTime / replayEntries)
 				}
 			}
 		}
-		n, end := h.start(), leader.up().replica.Applied()
-		w.eventually(2*replayTime, "ready", func() bool { return n.Status().Ready })
+		n, end := h.start(), leader.runningNode().replica.Applied()
+		tc.eventually(2*replayTime, "ready", func() bool { return n.Status().Ready })
 		if applied := n.replica.Applied(); applied < end {
 			t.Errorf("ready at entry %d of %d", applied, end)
-			w.sleep(replayTime)
+			tc.sleep(replayTime)
 		}
-	}, func(w *world) { w.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LAN })
 }
 
 func TestReplay_LongButAdvancing_VoterIsNotReplaced(t *testing.T) {
 	const total = 30 * time.Second
-	inFakeTime(t, 4, func(w *world) {
-		w.sleep(10 * time.Second)
-		w.fillLog()
-		h, leader := w.followersByPrecedence()[0], w.leader().up()
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.sleep(10 * time.Second)
+		tc.fillLog()
+		h, leader := tc.followersByPrecedence()[0], tc.leader().runningNode()
 		h.kill()
-		w.startReplaying(h, total)
-		n := h.up()
-		for end := leader.replica.Applied(); n.replica.Applied() < end; w.sleep(250 * time.Millisecond) {
+		tc.startReplaying(h, total)
+		n := h.runningNode()
+		for end := leader.replica.Applied(); n.replica.Applied() < end; tc.sleep(250 * time.Millisecond) {
 			for _, m := range leader.Status().Members {
 				if m.ID == n.self.ID && m.Role != Voter && !t.Failed() {
 					t.Errorf("%s at entry %d of %d", m.Role, n.replica.Applied(), end)
 				}
 			}
 		}
-	}, func(w *world) { w.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LAN })
 }

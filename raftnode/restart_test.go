@@ -13,97 +13,96 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The node is closed while raft is being restarted on it, which takes two seconds because a
-// transfer hangs.
+// The node is closed during a Raft restart, which takes two seconds because a leadership transfer hangs.
 func TestClose_WhileRaftRestarts_StartsNothing(t *testing.T) {
 	var starts atomic.Int64
-	inFakeTime(t, 3, func(w *world) {
-		h := w.follower()
-		n := h.up()
-		hangTransfer(n.replica.Member())
-		n.group.Restart("test")
-		w.eventually(time.Second, "raft stops", func() bool { return n.replica.Member() == nil })
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
+		n := h.runningNode()
+		hangTransfer(n.replica.Instance())
+		n.membership.Restart("test")
+		tc.eventually(time.Second, "raft stops", func() bool { return n.replica.Instance() == nil })
 		h.stop()
 		if got := starts.Load(); got != 3 {
 			t.Errorf("raft was started %d times on three nodes", got)
 		}
-	}, func(w *world) { w.tune = func(*raft.Config) { starts.Add(1) } })
+	}, func(tc *testCluster) { tc.tune = func(*raft.Config) { starts.Add(1) } })
 }
 
-// Two causes ask for a restart at the same time.
-func TestMakeAnew_AskedAgainWhileStopping_RestartsOnce(t *testing.T) {
+// Two restarts are requested at the same time for different reasons.
+func TestRaftRestart_RequestedTwice_RestartsOnce(t *testing.T) {
 	var starts atomic.Int64
-	inFakeTime(t, 3, func(w *world) {
-		n := w.follower().up()
-		hangTransfer(n.replica.Member())
-		n.group.Restart("one")
-		w.eventually(time.Second, "raft stops", func() bool { return n.replica.Member() == nil })
-		n.group.Restart("another")
-		w.sleep(10 * time.Second)
+	runCluster(t, 3, func(tc *testCluster) {
+		n := tc.follower().runningNode()
+		hangTransfer(n.replica.Instance())
+		n.membership.Restart("one")
+		tc.eventually(time.Second, "raft stops", func() bool { return n.replica.Instance() == nil })
+		n.membership.Restart("another")
+		tc.sleep(10 * time.Second)
 		if got := starts.Load(); got != 4 {
 			t.Errorf("raft was started %d times on three nodes", got)
 		}
-	}, func(w *world) { w.tune = func(*raft.Config) { starts.Add(1) } })
+	}, func(tc *testCluster) { tc.tune = func(*raft.Config) { starts.Add(1) } })
 }
 
-// All members get new addresses, and --join leads to them only after they have started.
-func TestSearch_GroupRestartsAtNewAddresses_FindsThemAtOnce(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		join := filepath.Join(w.root, "join")
+// All members get new addresses, and --join resolves to them only after they have started.
+func TestDiscovery_AllAddressesChange_FindsMembersQuickly(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		join := filepath.Join(tc.root, "join")
 		var addresses []string
-		for _, h := range w.hosts {
+		for _, h := range tc.hosts {
 			h.stop()
 			addresses = append(addresses, h.name+":7000")
 		}
-		for i, h := range w.hosts {
-			h.also = func(c *Config) {
+		for i, h := range tc.hosts {
+			h.configure = func(c *Config) {
 				c.PeerAddr, c.Advertise, c.Join = addresses[i], addresses[i], []string{"file:" + join}
 			}
 			h.start()
 		}
-		w.sleep(200 * time.Millisecond)
+		tc.sleep(200 * time.Millisecond)
 		if err := os.WriteFile(join, []byte(strings.Join(addresses, "\n")), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w.eventually(300*time.Millisecond, "the members find each other", func() bool {
-			for _, h := range w.hosts {
-				known := h.up().peers.MemberAddresses()
+		tc.eventually(300*time.Millisecond, "the members find each other", func() bool {
+			for _, h := range tc.hosts {
+				known := h.runningNode().peers.MemberAddresses()
 				if slices.ContainsFunc(known, func(a string) bool { return !slices.Contains(addresses, a) }) {
 					return false
 				}
 			}
 			return true
 		})
-	}, func(w *world) { w.timing = WAN })
+	}, func(tc *testCluster) { tc.timing = WAN })
 }
 
-// All members get new addresses, and --join leads only to an agent.
-func TestSearch_MembersKnowOnlyAnAgent_FindEachOther(t *testing.T) {
+// All members get new addresses, and --join resolves only to a proxy.
+func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		t.Run(fmt.Sprint("agent restarts ", restarts), func(t *testing.T) {
-			inFakeTime(t, 4, func(w *world) {
-				w.settled(20*time.Second, 3, 0, 1)
-				agent := w.with(Agent)
-				for _, h := range w.hosts {
-					if h == agent && !restarts {
+			runCluster(t, 4, func(tc *testCluster) {
+				tc.awaitRoles(20*time.Second, 3, 0, 1)
+				proxy := tc.hostWithRole(Proxy)
+				for _, h := range tc.hosts {
+					if h == proxy && !restarts {
 						continue
 					}
 					h.stop()
-					if h != agent {
-						h.also = func(c *Config) {
-							w.also(c)
-							c.PeerAddr, c.Advertise, c.Join = h.name+":7000", h.name+":7000", []string{agent.addr()}
+					if h != proxy {
+						h.configure = func(c *Config) {
+							tc.configure(c)
+							c.PeerAddr, c.Advertise, c.Join = h.name+":7000", h.name+":7000", []string{proxy.addr()}
 						}
 					}
 				}
-				for _, h := range w.hosts {
-					if h.up() == nil {
+				for _, h := range tc.hosts {
+					if h.runningNode() == nil {
 						h.start()
 					}
 				}
-				w.eventually(5*time.Second, "a Raft leader", func() bool { return w.leader() != nil })
-				w.settled(10*time.Second, 3, 0, 1)
-			}, crew(0))
+				tc.eventually(5*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
+				tc.awaitRoles(10*time.Second, 3, 0, 1)
+			}, withThreeVoters(0))
 		})
 	}
 }

@@ -11,42 +11,41 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// TestElection_SlowDisks_LeaderWithinTenSeconds: sidecars on slow disks start together, with default
-// settings. Each vote takes two syncs.
+// Nodes with slow disks and default settings start together. Each vote takes two syncs.
 func TestElection_SlowDisks_LeaderWithinTenSeconds(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.restartOn(func(i int) *disk {
-			d := newDisk(uint64(i))
-			d.all, d.syncTakes = true, func() time.Duration { return 300 * time.Millisecond }
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.restartWithDisks(func(i int) *simDisk {
+			d := newSimDisk(uint64(i))
+			d.delayAllSyncs, d.syncLatency = true, func() time.Duration { return 300 * time.Millisecond }
 			return d
 		})
-		took := w.eventually(10*time.Second, "a Raft leader", func() bool { return w.leader() != nil })
+		took := tc.eventually(10*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
 		t.Logf("a leader after %v", took)
-		w.ready()
-	}, func(w *world) { w.timing = replica.LAN })
+		tc.awaitReady()
+	}, func(tc *testCluster) { tc.timing = replica.LAN })
 }
 
-// TestExpiry_SlowSyncs_LeaseEndsSoonAfterTTL: the Raft leader's disk is as slow as a cloud disk without
-// credit, and clients use other locks all the time (P4).
-func TestExpiry_SlowSyncs_LeaseEndsSoonAfterTTL(t *testing.T) {
+// The Raft leader's disk is as slow as a cloud volume that is out of burst credits, and clients use other locks
+// continuously (P4).
+func TestExpiry_SlowSyncs_ExpiresSoonAfterTTL(t *testing.T) {
 	for _, takes := range []time.Duration{800 * time.Millisecond, time.Second} {
 		t.Run(takes.String(), func(t *testing.T) {
-			inFakeTime(t, 3, func(w *world) {
-				slow, now := w.hosts[0], time.Millisecond
-				w.leadWithDisk(slow, &now)
+			runCluster(t, 3, func(tc *testCluster) {
+				slow, now := tc.hosts[0], time.Millisecond
+				tc.makeLeaderWithSimDisk(slow, &now)
 				const ttl = 30 * time.Second
-				w.mustHold(slow, lockCommand("l", "gone", ttl, 1))
+				tc.mustAcquire(slow, lockCommand("l", "gone", ttl, 1))
 				begin := time.Now()
 				now = takes
 				ctx, stop := context.WithCancel(context.Background())
 				var load sync.WaitGroup
 				for i := range 8 {
-					load.Go(func() { slow.useLocks(ctx, fmt.Sprint("other", i), time.Millisecond) })
+					load.Go(func() { slow.runLockLoad(ctx, fmt.Sprint("other", i), time.Millisecond) })
 				}
-				w.sleep(ttl + 5*takes)
+				tc.sleep(ttl + 5*takes)
 				stop()
 				load.Wait()
-				at, _ := w.expiredAt(leaseOf("gone"))
+				at, _ := tc.expiredAt(leaseIDFor("gone"))
 				took := at.Sub(begin)
 				t.Logf("a lease of %v ended after %v", ttl, took)
 				if took < ttl || took > ttl+time.Second+2*takes {
@@ -57,52 +56,52 @@ func TestExpiry_SlowSyncs_LeaseEndsSoonAfterTTL(t *testing.T) {
 	}
 }
 
-// useLocks acquires and releases a lock until ctx ends.
-func (h *host) useLocks(ctx context.Context, name string, pause time.Duration) {
+// runLockLoad repeatedly acquires and releases a lock until ctx is done.
+func (h *testHost) runLockLoad(ctx context.Context, name string, pause time.Duration) {
 	for n := 0; ctx.Err() == nil; n++ {
 		who := fmt.Sprint(name, "-", n)
-		h.up().Acquire(within(5*time.Second), lockCommand(name, who, time.Minute, 1), 0)
-		h.up().Do(within(5*time.Second), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name, Lease: leaseOf(who)})
+		h.runningNode().Acquire(timeoutCtx(5*time.Second), lockCommand(name, who, time.Minute, 1), 0)
+		h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name, Lease: leaseIDFor(who)})
 		time.Sleep(pause)
 	}
 }
 
-// restartOn stops all hosts, and starts them together on other disks.
-func (w *world) restartOn(disk func(i int) *disk) {
-	for i, h := range w.hosts {
+// restartWithDisks stops all hosts and restarts them together on new simulated disks.
+func (tc *testCluster) restartWithDisks(disk func(i int) *simDisk) {
+	for i, h := range tc.hosts {
 		h.stop()
 		h.disk = disk(i)
 	}
 	var opened sync.WaitGroup
-	for _, h := range w.hosts {
+	for _, h := range tc.hosts {
 		opened.Go(func() {
 			if _, err := h.tryStart(); err != nil {
-				w.t.Error(err)
+				tc.t.Error(err)
 			}
 		})
 	}
 	opened.Wait()
 }
 
-// After a change of the Raft leader, all sidecars connect to the next one before it is ready to serve.
-func TestAdmit_LeaderNotReady_NameStaysTaken(t *testing.T) {
-	inFakeTime(t, 5, func(w *world) {
-		w.restartOn(func(i int) *disk {
-			d := newDisk(uint64(i))
-			d.all, d.syncTakes = true, func() time.Duration { return 20 * time.Millisecond }
+// After a leader change, all nodes connect to the new leader before it is ready to serve.
+func TestJoin_DuplicateNameDuringFailover_IsRejected(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
+		tc.restartWithDisks(func(i int) *simDisk {
+			d := newSimDisk(uint64(i))
+			d.delayAllSyncs, d.syncLatency = true, func() time.Duration { return 20 * time.Millisecond }
 			return d
 		})
-		w.settled(40*time.Second, 3, 0, 2)
-		second, also, name := w.with(Agent), w.also, w.with(Voter).name
+		tc.awaitRoles(40*time.Second, 3, 0, 2)
+		second, also, name := tc.hostWithRole(Proxy), tc.configure, tc.hostWithRole(Voter).name
 		second.stop()
-		second.also = func(c *Config) { also(c); c.Name = name }
+		second.configure = func(c *Config) { also(c); c.Name = name }
 		second.start()
 		for i := range 10 {
-			w.sleep(5 * time.Second)
-			if !second.up().links.IsLeaderless() {
-				w.t.Fatalf("two live sidecars have the name %s after %d changes of the leader", name, i)
+			tc.sleep(5 * time.Second)
+			if !second.runningNode().forwarder.IsLeaderless() {
+				tc.t.Fatalf("two live sidecars have the name %s after %d changes of the leader", name, i)
 			}
-			w.transfer()
+			tc.transferLeadership()
 		}
-	}, crew(0))
+	}, withThreeVoters(0))
 }

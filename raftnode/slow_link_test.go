@@ -11,65 +11,64 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// fillLarge grants n locks with 4 KB of metadata each, and returns the index of the last entry
-// then.
-func (w *world) fillLarge(n int, ttl time.Duration) uint64 {
-	w.t.Helper()
-	leader, now := w.leader(), time.Now().UnixNano()
+// fillWithLargeLocks grants n locks with 4 KB of metadata each and returns the last log index.
+func (tc *testCluster) fillWithLargeLocks(n int, ttl time.Duration) uint64 {
+	tc.t.Helper()
+	leader, now := tc.leader(), time.Now().UnixNano()
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
 			name := fmt.Sprintf("big-%d-%d", now, i)
 			c := lockCommand(name, name, ttl, 1)
 			c.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("x", 4000)}}
-			if out, err := leader.up().Do(within(time.Minute), c); err != nil || out.Standing != lease.Holding {
-				w.t.Errorf("%+v, %v", out, err)
+			if out, err := leader.runningNode().Do(timeoutCtx(time.Minute), c); err != nil || out.State != lease.Holding {
+				tc.t.Errorf("%+v, %v", out, err)
 			}
 		})
 	}
 	wg.Wait()
-	return leader.up().Status().LastIndex
+	return leader.runningNode().Status().LastIndex
 }
 
-// joinSlowly starts a new sidecar that receives so many bytes per second.
-func (w *world) joinSlowly(rate int) *host {
-	for _, h := range w.hosts {
-		w.net.Limit(h.name, "slow", rate)
+// joinOverSlowLink starts a new node that receives at most rate bytes per second.
+func (tc *testCluster) joinOverSlowLink(rate int) *testHost {
+	for _, h := range tc.hosts {
+		tc.net.LimitBandwidth(h.name, "slow", rate)
 	}
-	return w.join("slow", func(c *Config) { c.Spares = 1 })
+	return tc.joinNode("slow", func(c *Config) { c.NonVoters = 1 })
 }
 
-func (h *host) lastIndex() uint64 { return h.up().Status().LastIndex }
+func (h *testHost) lastIndex() uint64 { return h.runningNode().Status().LastIndex }
 
-// A voter dies while a new member behind a link of 10 Mbit/s is being sent the log.
+// A voter crashes while the log is being replicated to a new member over a 10 Mbit/s link.
 func TestReplicate_SlowLink_CatchesUpThenVotes(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		full := w.fillLarge(3000, time.Hour)
-		slow := w.joinSlowly(10_000_000 / 8)
-		w.eventually(10*time.Second, "the new member is a spare", func() bool { return w.roles()["slow"] == Spare })
-		dies := w.with(Voter)
+	runCluster(t, 3, func(tc *testCluster) {
+		full := tc.fillWithLargeLocks(3000, time.Hour)
+		slow := tc.joinOverSlowLink(10_000_000 / 8)
+		tc.eventually(10*time.Second, "the new member is a spare", func() bool { return tc.roles()["slow"] == NonVoter })
+		dies := tc.hostWithRole(Voter)
 		dies.crash()
-		w.eventually(30*time.Second, "it votes", func() bool { return w.roles()["slow"] == Voter })
+		tc.eventually(30*time.Second, "it votes", func() bool { return tc.roles()["slow"] == Voter })
 		if has := slow.lastIndex(); has < full {
 			t.Errorf("it votes with %d of %d entries", has, full)
 		}
 		dies.start()
-	}, crew(1))
+	}, withThreeVoters(1))
 }
 
-// A new member behind a link of 1 Mbit/s is sent a snapshot.
+// A new member receives a snapshot over a 1 Mbit/s link.
 func TestInstallSnapshot_SlowLink_CatchesUp(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		full := w.fillLarge(500, time.Hour)
-		w.writeIdle(w.leader(), 100) // raft keeps the last 100 entries
-		w.eventually(time.Minute, "the log does not begin with the first entry", func() bool {
-			logs, _, _ := w.leader().up().dir.RaftStores()
+	runCluster(t, 3, func(tc *testCluster) {
+		full := tc.fillWithLargeLocks(500, time.Hour)
+		tc.acquireAndRelease(tc.leader(), 100) // raft keeps the last 100 entries
+		tc.eventually(time.Minute, "the log does not begin with the first entry", func() bool {
+			logs, _, _ := tc.leader().runningNode().dir.RaftStores()
 			first, err := logs.FirstIndex()
 			return err == nil && first > full
 		})
-		slow := w.joinSlowly(1_000_000 / 8)
-		w.eventually(40*time.Second, "the new member has caught up", func() bool { return slow.lastIndex() >= full })
-	}, crew(1), func(w *world) {
-		w.tune = func(c *raft.Config) { c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = time.Second, 32, 100 }
+		slow := tc.joinOverSlowLink(1_000_000 / 8)
+		tc.eventually(40*time.Second, "the new member has caught up", func() bool { return slow.lastIndex() >= full })
+	}, withThreeVoters(1), func(tc *testCluster) {
+		tc.tune = func(c *raft.Config) { c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = time.Second, 32, 100 }
 	})
 }

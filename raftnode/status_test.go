@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-func TestStatus_LeaderCrashes_MajorityIsCounted(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.settled(20*time.Second, 3, 0, 0)
-		leader, other := w.leader(), w.with(Voter)
+func TestStatus_LeaderCrashes_QuorumIsStillCounted(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 0, 0)
+		leader, other := tc.leader(), tc.hostWithRole(Voter)
 		leader.crash()
-		w.isolate(other) // so that nobody is elected
+		tc.isolate(other) // prevent an election
 		var st Status
-		w.eventually(5*time.Second, "no Raft leader is known", func() bool {
-			st = other.up().Status()
+		tc.eventually(5*time.Second, "no Raft leader is known", func() bool {
+			st = other.runningNode().Status()
 			return st.Leader == nil
 		})
 		if st.FailureTolerance < 0 {

@@ -10,35 +10,35 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Types of the internal packages that appear in the configuration and the status of a node.
+// These aliases expose the types of internal packages that appear in a node's configuration and status.
 type (
 	Clock       = replica.Clock
 	SystemClock = replica.SystemClock
 	Timing      = replica.Timing
-	Error       = replica.Error // unless its Code is OutcomeUnknown, nothing was applied
+	Error       = replica.Error // nothing was applied, unless Code is OutcomeUnknown
 
-	Network   = peer.Network  // listens at the peer port and dials those of others
-	Security  = peer.Security // secures the connections between peers
-	Role      = peers.Role
-	Sidecar   = peers.Sidecar
-	Member    = health.Member
-	Health    = health.Report
-	Survivor  = recovery.Survivor
-	Recovered = recovery.Recovered
+	Network        = peer.Network  // listens on the peer port and dials other nodes
+	Security       = peer.Security // secures the connections between peers
+	Role           = peers.Role
+	Sidecar        = peers.Node
+	Member         = health.MemberStatus
+	Health         = health.Report
+	RecoverySource = recovery.Source
+	RecoveryResult = recovery.Result
 )
 
-// Constants of these types.
+// These constants are the roles, health states and errors of the aliased types.
 const (
-	Voter = peers.Voter
-	Spare = peers.Spare
-	Agent = peers.Agent
+	Voter    = peers.Voter
+	NonVoter = peers.NonVoter
+	Proxy    = peers.Proxy
 
-	Healthy = health.Healthy
-	AtRisk  = health.AtRisk
-	Full    = health.Full
-	Stopped = health.Stopped
+	Healthy     = health.Healthy
+	Degraded    = health.Degraded
+	Full        = health.Full
+	Unavailable = health.Unavailable
 
-	// The codes of replication. Package lease has more.
+	// These error codes come from replication. Package lease defines the others.
 	NoLeader       = replica.NoLeader
 	NoQuorum       = replica.NoQuorum
 	NotReady       = replica.NotReady
@@ -46,45 +46,45 @@ const (
 	Draining       = replica.Draining
 	OutcomeUnknown = replica.OutcomeUnknown
 
-	// The errors of Node.RemoveMember, beside *Error.
-	ErrNoSuchMember = membership.ErrNoSuchMember
-	ErrIsAgent      = membership.ErrIsAgent
-	ErrLastVoter    = membership.ErrLastVoter
-	ErrNoMajority   = membership.ErrNoMajority
+	// Node.RemoveMember returns these errors in addition to *Error.
+	ErrNoSuchMember    = membership.ErrNoSuchMember
+	ErrIsProxy         = membership.ErrNotMember
+	ErrLastVoter       = membership.ErrLastVoter
+	ErrWouldLoseQuorum = membership.ErrWouldLoseQuorum
 )
 
 var (
-	// The timing profiles.
+	// These are the predefined timing profiles.
 	Fast = replica.Fast
 	LAN  = replica.LAN
 	WAN  = replica.WAN
 )
 
-// TimingByName returns the profile fast, lan or wan.
+// TimingByName returns the timing profile named "fast", "lan" or "wan".
 func TimingByName(name string) (Timing, error) { return replica.TimingByName(name) }
 
-// Recover turns the data directory of a stopped node into a group of one, after its group has lost
-// most of its voters for good. It calls ask with a description of the directory, and changes nothing if
-// ask returns an error. release is the version of this build. docs/operations.md says when to use it.
-func Recover(dir, release string, ask func(Survivor) error) (Recovered, error) {
-	return recovery.Run(dir, release, ask)
+// Recover turns the data directory of a stopped node into a single-node cluster, after the original cluster has
+// permanently lost its quorum. It calls confirm with a description of the directory, and changes nothing if confirm
+// returns an error. The release argument is the version of this build. See docs/operations.md for when to use it.
+func Recover(dir, release string, confirm func(RecoverySource) error) (RecoveryResult, error) {
+	return recovery.Run(dir, release, confirm)
 }
 
 // Recorder records metrics. Its methods are safe for concurrent use and do not block.
 type Recorder interface {
 	replica.Recorder
 	Fsync(seconds float64)
-	MembershipChange(kind string) // added, promoted, demoted or removed, by this node as Raft leader
-	Relayed()                     // a request to the Raft leader travels through another member
+	MembershipChange(kind string) // this node, as Raft leader, added, promoted, demoted or removed a member
+	Relayed()                     // a request to the Raft leader was relayed through another member
 }
 
-// Status is what this node knows of its group. Getting it sends no request.
+// Status is this node's local view of its cluster. Computing it sends no requests.
 type Status struct {
 	ID, Name         string
 	ClusterID        string
-	ClusterName      string // empty: none was given
+	ClusterName      string // empty if none was configured
 	Members          []Member
-	Leader           *Member // the Raft leader, nil if none is known
+	Leader           *Member // the Raft leader, or nil if none is known
 	IsRaftLeader     bool
 	Term             uint64
 	LastIndex        uint64
@@ -92,13 +92,13 @@ type Status struct {
 	AppliedIndex     uint64 // applied by the state machine
 	Voters           int
 	HealthyVoters    int
-	Role             Role        // of this node; empty before it has joined
+	Role             Role        // this node's role; empty until it has joined
 	FailureTolerance int         // how many more voters may fail; negative without a quorum
-	Level            lease.Level // the feature level of the group; 0 if this node does not know it
-	Ready            bool        // it can grant locks, or could until the group lost its majority
-	NotReady         string      // reason for an operator, if not Ready
-	Unsettled        string      // what a rolling update should wait for, if Ready; empty: nothing
+	Level            lease.Level // the cluster's feature level, or 0 if unknown
+	Ready            bool        // the node can grant locks, or could until the cluster lost its quorum
+	NotReadyReason   string      // human-readable reason if not Ready
+	RolloutBlocker   string      // if Ready, what a rolling update should wait for, if anything
 	Health           Health
-	Troubles         []string // problems of this node that an operator must solve
+	Alarms           []string // local problems that need an operator
 	Draining         bool
 }

@@ -13,102 +13,104 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// lockCommand acquires a lock; the lease ID is made from a short name.
+// lockCommand returns a command that acquires a lock, with a lease ID derived from who.
 func lockCommand(name, who string, ttl time.Duration, attempt uint64) lease.Command {
-	return lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: leaseOf(who), Owner: who, TTL: ttl,
+	return lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: leaseIDFor(who), Owner: who, TTL: ttl,
 		Limit: 1, Attempt: attempt}
 }
 
-func leaseOf(who string) lease.ID { return lease.ID(fmt.Sprintf("%s-0123456789abcdefghijklmn", who)) }
-
-// answerOf is what an acquire in the background came to.
-type answerOf struct {
-	out  locks.Outcome
-	err  error
-	back time.Time
+func leaseIDFor(who string) lease.ID {
+	return lease.ID(fmt.Sprintf("%s-0123456789abcdefghijklmn", who))
 }
 
-// background acquires and returns where the answer will be.
-func (h *host) background(ctx context.Context, c lease.Command, wait time.Duration) <-chan answerOf {
-	back := make(chan answerOf, 1)
-	n := h.up()
+// acquireResult is the result of an asynchronous acquire.
+type acquireResult struct {
+	out        locks.TimedResult
+	err        error
+	returnedAt time.Time
+}
+
+// acquireAsync starts an acquire and returns a channel that receives its result.
+func (h *testHost) acquireAsync(ctx context.Context, c lease.Command, wait time.Duration) <-chan acquireResult {
+	back := make(chan acquireResult, 1)
+	n := h.runningNode()
 	go func() {
 		out, err := n.Acquire(ctx, c, wait)
-		back <- answerOf{out, err, time.Now()}
+		back <- acquireResult{out, err, time.Now()}
 	}()
 	return back
 }
 
-func (w *world) mustHold(h *host, c lease.Command) locks.Outcome {
-	w.t.Helper()
-	out, err := h.up().Acquire(within(5*time.Second), c, 0)
-	if err != nil || out.Code != lease.OK || out.Standing != lease.Holding {
-		w.t.Fatalf("%s does not get %s: %+v %v", c.Owner, c.Name, out, err)
+func (tc *testCluster) mustAcquire(h *testHost, c lease.Command) locks.TimedResult {
+	tc.t.Helper()
+	out, err := h.runningNode().Acquire(timeoutCtx(5*time.Second), c, 0)
+	if err != nil || out.Code != lease.OK || out.State != lease.Holding {
+		tc.t.Fatalf("%s does not get %s: %+v %v", c.Owner, c.Name, out, err)
 	}
 	return out
 }
 
-func (w *world) mustRelease(h *host, name, who string) {
-	w.t.Helper()
-	out, err := h.up().Do(within(5*time.Second), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name,
-		Lease: leaseOf(who)})
+func (tc *testCluster) mustRelease(h *testHost, name, who string) {
+	tc.t.Helper()
+	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name,
+		Lease: leaseIDFor(who)})
 	if err != nil || out.Code != lease.OK {
-		w.t.Fatalf("%s cannot release %s: %+v %v", who, name, out, err)
+		tc.t.Fatalf("%s cannot release %s: %+v %v", who, name, out, err)
 	}
 }
 
-func (w *world) mustRenew(h *host, name, who string) {
-	w.t.Helper()
-	out, err := h.up().Do(within(5*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: name,
-		Lease: leaseOf(who)})
+func (tc *testCluster) mustRenew(h *testHost, name, who string) {
+	tc.t.Helper()
+	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: name,
+		Lease: leaseIDFor(who)})
 	if err != nil || out.Code != lease.OK {
-		w.t.Fatalf("%s cannot renew %s: %+v %v", who, name, out, err)
+		tc.t.Fatalf("%s cannot renew %s: %+v %v", who, name, out, err)
 	}
 }
 
-// look asks the Raft leader about a lock.
-func (w *world) look(name string) *lease.Info {
-	w.t.Helper()
-	a, _, err := w.follower().up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Locks,
+// lockInfo queries the Raft leader for the state of a lock.
+func (tc *testCluster) lockInfo(name string) *lease.ResourceInfo {
+	tc.t.Helper()
+	a, _, err := tc.follower().runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Locks,
 		Name: name}, locks.Linearizable)
 	if err != nil || a.Info == nil {
-		w.t.Fatalf("look at %s: %v %v", name, a.Code, err)
+		tc.t.Fatalf("look at %s: %v %v", name, a.Code, err)
 	}
 	return a.Info
 }
 
-// queued waits until so many stand in line.
-func (w *world) queued(name string, n int) {
-	w.t.Helper()
-	w.eventually(3*time.Second, fmt.Sprintf("%d wait for %s", n, name),
-		func() bool { return w.look(name).QueueLength == n })
+// awaitQueueLength waits until a lock has n waiters.
+func (tc *testCluster) awaitQueueLength(name string, n int) {
+	tc.t.Helper()
+	tc.eventually(3*time.Second, fmt.Sprintf("%d wait for %s", n, name),
+		func() bool { return tc.lockInfo(name).QueueLength == n })
 }
 
-func (w *world) wantGrant(answers <-chan answerOf, limit time.Duration, what string) locks.Outcome {
-	w.t.Helper()
+func (tc *testCluster) wantGrant(results <-chan acquireResult, limit time.Duration, what string) locks.TimedResult {
+	tc.t.Helper()
 	select {
-	case a := <-answers:
-		if a.err != nil || a.out.Code != lease.OK || a.out.Standing != lease.Holding {
-			w.t.Fatalf("%s: %+v %v", what, a.out, a.err)
+	case a := <-results:
+		if a.err != nil || a.out.Code != lease.OK || a.out.State != lease.Holding {
+			tc.t.Fatalf("%s: %+v %v", what, a.out, a.err)
 		}
 		return a.out
 	case <-time.After(limit):
-		w.t.Fatalf("%s: not within %v", what, limit)
+		tc.t.Fatalf("%s: not within %v", what, limit)
 	}
-	return locks.Outcome{}
+	return locks.TimedResult{}
 }
 
-func TestWaiterIsAnsweredAtOnceThroughAnySidecar(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for i, holder := range w.hosts {
-			for k, waiter := range w.hosts {
+func TestWaiter_AnySidecar_IsGrantedPromptly(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for i, holder := range tc.hosts {
+			for k, waiter := range tc.hosts {
 				name := fmt.Sprintf("lock-%d-%d", i, k)
-				w.mustHold(holder, lockCommand(name, "holder-"+name, time.Minute, 1))
-				back := waiter.background(context.Background(), lockCommand(name, "waiter-"+name, time.Minute, 2), time.Minute)
-				w.queued(name, 1)
-				w.mustRelease(holder, name, "holder-"+name)
+				tc.mustAcquire(holder, lockCommand(name, "holder-"+name, time.Minute, 1))
+				back := waiter.acquireAsync(context.Background(), lockCommand(name, "waiter-"+name, time.Minute, 2), time.Minute)
+				tc.awaitQueueLength(name, 1)
+				tc.mustRelease(holder, name, "holder-"+name)
 				released := time.Now()
-				out := w.wantGrant(back, time.Second, "a waiter")
+				out := tc.wantGrant(back, time.Second, "a waiter")
 				if took := time.Since(released); took > 100*time.Millisecond {
 					t.Errorf("the waiter at %s was answered after %v", waiter.name, took)
 				}
@@ -120,120 +122,120 @@ func TestWaiterIsAnsweredAtOnceThroughAnySidecar(t *testing.T) {
 	})
 }
 
-func TestWaitersKeepTheirPlacesThroughLeaderChanges(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
-		var answers []<-chan answerOf
+func TestWaiter_Failover_KeepsFIFOOrder(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+		var results []<-chan acquireResult
 		for i := range 6 {
-			answers = append(answers, w.hosts[i%3].background(context.Background(),
+			results = append(results, tc.hosts[i%3].acquireAsync(context.Background(),
 				lockCommand("l", fmt.Sprintf("waiter%d", i), time.Minute, uint64(10+i)), time.Hour))
-			w.queued("l", i+1)
+			tc.awaitQueueLength("l", i+1)
 		}
 		for i := range 6 {
 			switch i % 3 {
 			case 0:
-				w.transfer()
+				tc.transferLeadership()
 			case 1:
-				old := w.leader()
-				w.isolate(old)
-				w.newLeader(old)
-				w.net.HealAll()
+				old := tc.leader()
+				tc.isolate(old)
+				tc.awaitNewLeader(old)
+				tc.net.HealAll()
 			case 2:
-				for _, h := range w.hosts {
-					for _, o := range w.others(h) {
-						w.net.Drop(h.name, o)
+				for _, h := range tc.hosts {
+					for _, o := range tc.otherHostNames(h) {
+						tc.net.ResetConns(h.name, o)
 					}
 				}
 			}
-			w.ready()
+			tc.awaitReady()
 			who := "holder"
 			if i > 0 {
 				who = fmt.Sprintf("waiter%d", i-1)
 			}
-			w.mustRelease(w.hosts[i%3], "l", who)
-			w.wantGrant(answers[i], time.Second, fmt.Sprintf("waiter%d", i)) // fatal if another one has it
+			tc.mustRelease(tc.hosts[i%3], "l", who)
+			tc.wantGrant(results[i], time.Second, fmt.Sprintf("waiter%d", i)) // fails if another waiter was granted
 		}
 	})
 }
 
-func TestWaitThatIsOverReturnsItsAppliedWithdrawal(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
-		for _, h := range w.hosts {
+func TestWaiter_Timeout_ReturnsAppliedDequeue(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+		for _, h := range tc.hosts {
 			begin := time.Now()
-			out, err := h.up().Acquire(within(20*time.Second), lockCommand("l", "waiter", time.Minute, 2), 3*time.Second)
+			out, err := h.runningNode().Acquire(timeoutCtx(20*time.Second), lockCommand("l", "waiter", time.Minute, 2), 3*time.Second)
 			if err != nil || out.Code != lease.WaitTimeout || out.Index == 0 || len(out.Holders) != 1 {
 				t.Fatalf("%s: %+v %v", h.name, out, err)
 			}
 			if took := time.Since(begin); took < 3*time.Second || took > 3200*time.Millisecond {
 				t.Errorf("the wait took %v", took)
 			}
-			if info := w.look("l"); info.QueueLength != 0 {
+			if info := tc.lockInfo("l"); info.QueueLength != 0 {
 				t.Errorf("%d still wait", info.QueueLength)
 			}
 		}
 	})
 }
 
-func TestKeeperRenewsWhatWaitsLongerThanItsLease(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
-		answers := map[string]<-chan answerOf{}
-		for _, h := range w.hosts {
-			answers[h.name] = h.background(context.Background(), lockCommand("l", h.name, 2*time.Second, 5), time.Hour)
-			w.queued("l", len(answers))
+func TestWaiter_LongWait_IsRenewedBySidecar(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+		results := map[string]<-chan acquireResult{}
+		for _, h := range tc.hosts {
+			results[h.name] = h.acquireAsync(context.Background(), lockCommand("l", h.name, 2*time.Second, 5), time.Hour)
+			tc.awaitQueueLength("l", len(results))
 		}
-		w.sleep(25 * time.Second)
-		if n := w.look("l").QueueLength; n != 3 {
+		tc.sleep(25 * time.Second)
+		if n := tc.lockInfo("l").QueueLength; n != 3 {
 			t.Fatalf("%d of 3 still wait after 25 s", n)
 		}
-		w.mustRelease(w.hosts[0], "l", "holder")
-		for _, h := range w.hosts {
-			w.wantGrant(answers[h.name], 4*time.Second, h.name)
+		tc.mustRelease(tc.hosts[0], "l", "holder")
+		for _, h := range tc.hosts {
+			tc.wantGrant(results[h.name], 4*time.Second, h.name)
 		}
 	})
 }
 
-// TestWaiter_ExplicitLease_LastsAsLongAsItsSidecar: the lease itself lasts for an hour.
+// The explicit lease has a TTL of one hour, but its claim in the queue lasts only as long as its sidecar.
 func TestWaiter_ExplicitLease_LastsAsLongAsItsSidecar(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		l, f := w.leader(), w.follower()
-		w.mustHold(l, lockCommand("l", "holder", time.Hour, 1))
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
 		for i, who := range []string{"dead", "alive"} {
-			at := []*host{f, l}[i]
+			at := []*testHost{f, l}[i]
 			c := lockCommand("l", who, time.Hour, uint64(i+2))
-			if out, err := l.up().Do(within(time.Second), lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner,
+			if out, err := l.runningNode().Do(timeoutCtx(time.Second), lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner,
 				TTL: c.TTL}); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)
 			}
-			answer := at.background(context.Background(), c, time.Hour)
-			w.queued("l", i+1)
+			answer := at.acquireAsync(context.Background(), c, time.Hour)
+			tc.awaitQueueLength("l", i+1)
 			if who == "alive" {
-				w.sleep(25 * time.Second)
-				w.queued("l", 2)
+				tc.sleep(25 * time.Second)
+				tc.awaitQueueLength("l", 2)
 				f.crash()
-				w.sleep(9 * time.Second)
-				w.mustRelease(l, "l", "holder")
-				w.wantGrant(answer, 3*time.Second, who)
+				tc.sleep(9 * time.Second)
+				tc.mustRelease(l, "l", "holder")
+				tc.wantGrant(answer, 3*time.Second, who)
 			}
 		}
 	})
 }
 
-func TestClientThatHangsUpLeavesTheQueue(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		w.mustHold(w.hosts[0], lockCommand("l", "holder", time.Hour, 1))
-		for _, h := range w.hosts {
+func TestWaiter_Disconnect_LeavesQueue(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
+		for _, h := range tc.hosts {
 			ctx, cancel := context.WithCancel(context.Background())
-			back := h.background(ctx, lockCommand("l", "waiter", time.Minute, 2), time.Hour)
-			w.queued("l", 1)
+			back := h.acquireAsync(ctx, lockCommand("l", "waiter", time.Minute, 2), time.Hour)
+			tc.awaitQueueLength("l", 1)
 			cancel()
 			if a := <-back; a.err == nil {
 				t.Errorf("hung up and answered %+v", a.out)
 			}
-			w.queued("l", 0)
-			a, _, err := w.leader().up().Query(within(time.Second),
-				lease.Query{Kind: lease.QueryLease, Lease: leaseOf("waiter")}, locks.Linearizable)
+			tc.awaitQueueLength("l", 0)
+			a, _, err := tc.leader().runningNode().Query(timeoutCtx(time.Second),
+				lease.Query{Kind: lease.QueryLease, Lease: leaseIDFor("waiter")}, locks.Linearizable)
 			if err != nil || a.Code != lease.LeaseEnded || a.Lease.Reason != lease.NotEnded {
 				t.Errorf("the lease of who hung up: %+v %v", a, err)
 			}
@@ -241,78 +243,78 @@ func TestClientThatHangsUpLeavesTheQueue(t *testing.T) {
 	})
 }
 
-func TestGrantJustMadeToACallerThatHungUpIsGivenBack(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		f, l := w.follower(), w.leader()
-		w.mustHold(l, lockCommand("l", "holder", time.Hour, 1))
+func TestWaiter_DisconnectDuringGrant_ReleasesLock(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		f, l := tc.follower(), tc.leader()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
 		ctx, cancel := context.WithCancel(context.Background())
-		back := f.background(ctx, lockCommand("l", "waiter", time.Hour, 2), time.Hour)
-		w.queued("l", 1)
-		w.net.Delay(l.name, f.name, 100*time.Millisecond) // the waiter hears late
-		w.mustRelease(l, "l", "holder")
-		if out := w.look("l"); out.HolderCount != 1 {
+		back := f.acquireAsync(ctx, lockCommand("l", "waiter", time.Hour, 2), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		tc.net.Delay(l.name, f.name, 100*time.Millisecond) // delay the grant notification
+		tc.mustRelease(l, "l", "holder")
+		if out := tc.lockInfo("l"); out.HolderCount != 1 {
 			t.Fatalf("the waiter was not granted: %+v", out)
 		}
 		cancel()
 		<-back
-		w.eventually(time.Second, "the grant is given back", func() bool { return w.look("l").HolderCount == 0 })
+		tc.eventually(time.Second, "the grant is given back", func() bool { return tc.lockInfo("l").HolderCount == 0 })
 	})
 }
 
-// TestCampaignOfACallerThatHungUpIsTakenBack: he was told nothing, and nobody else knows of it.
-// What he was told before stays.
-func TestCampaignOfACallerThatHungUpIsTakenBack(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		f, l := w.follower(), w.leader()
+// A campaign whose caller disconnected before the response is undone, because no client knows of it. A grant that was
+// delivered earlier remains.
+func TestCampaign_Disconnect_IsUndone(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		f, l := tc.follower(), tc.leader()
 		leads := func(name string) bool {
-			a, _, err := l.up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Elections,
+			a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Elections,
 				Name: name}, locks.Linearizable)
 			return err == nil && a.Info != nil && a.Info.HolderCount == 1
 		}
 		hangUp := func(c lease.Command) {
 			ctx, cancel := context.WithCancel(context.Background())
 			done := make(chan error, 1)
-			w.net.Delay(l.name, f.name, 100*time.Millisecond) // the candidate hears late
+			tc.net.Delay(l.name, f.name, 100*time.Millisecond) // delay the response to the candidate
 			go func() {
-				_, err := f.up().Do(ctx, c)
+				_, err := f.runningNode().Do(ctx, c)
 				done <- err
 			}()
-			w.eventually(time.Second, "the candidate leads", func() bool { return leads(c.Name) })
+			tc.eventually(time.Second, "the candidate leads", func() bool { return leads(c.Name) })
 			cancel()
 			if err := <-done; err == nil {
 				t.Error("he heard of it")
 			}
-			w.net.HealAll()
+			tc.net.HealAll()
 		}
 		hangUp(candidateCommand("e", "unheard", time.Hour, 1))
-		w.eventually(time.Second, "nobody leads", func() bool { return !leads("e") })
+		tc.eventually(time.Second, "nobody leads", func() bool { return !leads("e") })
 
-		w.mustHold(f, candidateCommand("f", "heard", time.Hour, 2))
+		tc.mustAcquire(f, candidateCommand("f", "heard", time.Hour, 2))
 		hangUp(candidateCommand("f", "heard", time.Hour, 3))
-		w.sleep(5 * time.Second)
+		tc.sleep(5 * time.Second)
 		if !leads("f") {
 			t.Error("what was heard before is gone")
 		}
 	})
 }
 
-func TestLateHangUpFreesNothingOfTheRetrysGrant(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		l, f := w.leader(), w.follower()
-		w.mustHold(l, lockCommand("l", "holder", time.Hour, 1))
+func TestWaiter_LateDisconnect_KeepsGrantOfRetry(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
 		first, cancel := context.WithCancel(context.Background())
-		one := f.background(first, lockCommand("l", "waiter", time.Minute, 2), time.Hour)
-		w.queued("l", 1)
-		two := l.background(context.Background(), lockCommand("l", "waiter", time.Minute, 3), time.Hour)
-		w.sleep(time.Second)
-		w.queued("l", 1)
-		w.net.Delay(f.name, l.name, 2*time.Second) // whatever the first attempt does is late
-		w.mustRelease(l, "l", "holder")
-		out := w.wantGrant(two, time.Second, "the second attempt")
+		one := f.acquireAsync(first, lockCommand("l", "waiter", time.Minute, 2), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		two := l.acquireAsync(context.Background(), lockCommand("l", "waiter", time.Minute, 3), time.Hour)
+		tc.sleep(time.Second)
+		tc.awaitQueueLength("l", 1)
+		tc.net.Delay(f.name, l.name, 2*time.Second) // delay everything that the first attempt sends
+		tc.mustRelease(l, "l", "holder")
+		out := tc.wantGrant(two, time.Second, "the second attempt")
 		cancel()
 		<-one
-		w.sleep(8 * time.Second)
-		a, _, err := l.up().Query(within(5*time.Second), lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "l"},
+		tc.sleep(8 * time.Second)
+		a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l"},
 			locks.Linearizable)
 		if err != nil || a.Info.HolderCount != 1 || a.Info.Holders[0].Token != out.Token {
 			t.Errorf("the grant is gone: %+v %v", a.Info, err)
@@ -320,17 +322,17 @@ func TestLateHangUpFreesNothingOfTheRetrysGrant(t *testing.T) {
 	})
 }
 
-func TestDeadSidecarsWaiterHoldsNoLongerThanAWaitersTTL(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		l, f := w.leader(), w.follower()
-		w.mustHold(l, lockCommand("l", "holder", time.Hour, 1))
-		f.background(context.Background(), lockCommand("l", "waiter", 24*time.Hour, 2), time.Hour)
-		w.queued("l", 1)
+func TestWaiter_SidecarCrashes_ExpiresAfterWaitingTTL(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+		f.acquireAsync(context.Background(), lockCommand("l", "waiter", 24*time.Hour, 2), time.Hour)
+		tc.awaitQueueLength("l", 1)
 		f.crash()
-		w.mustRelease(l, "l", "holder")
+		tc.mustRelease(l, "l", "holder")
 		begin := time.Now()
-		out, err := l.up().Acquire(within(time.Minute), lockCommand("l", "next", time.Minute, 3), 30*time.Second)
-		if err != nil || out.Standing != lease.Holding {
+		out, err := l.runningNode().Acquire(timeoutCtx(time.Minute), lockCommand("l", "next", time.Minute, 3), 30*time.Second)
+		if err != nil || out.State != lease.Holding {
 			t.Fatalf("the next one does not get it: %+v %v", out, err)
 		}
 		if took := time.Since(begin); took > lease.WaitingTTL+time.Second {
@@ -339,23 +341,23 @@ func TestDeadSidecarsWaiterHoldsNoLongerThanAWaitersTTL(t *testing.T) {
 	})
 }
 
-func TestWaiterOfADrainingSidecarIsStillGranted(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		l, f := w.leader(), w.follower()
-		w.mustHold(l, lockCommand("l", "holder", time.Hour, 1))
-		back := f.background(context.Background(), lockCommand("l", "waiter", time.Minute, 2), time.Hour)
-		w.queued("l", 1)
-		f.up().Drain()
-		if _, err := f.up().Acquire(within(time.Second), lockCommand("m", "late", time.Minute, 3),
-			0); codeOf(err) != Draining {
+func TestWaiter_DrainingSidecar_IsStillGranted(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+		back := f.acquireAsync(context.Background(), lockCommand("l", "waiter", time.Minute, 2), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		f.runningNode().Drain()
+		if _, err := f.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("m", "late", time.Minute, 3),
+			0); errorCode(err) != Draining {
 			t.Errorf("a new acquire at a draining sidecar: %v", err)
 		}
-		w.mustRelease(f, "l", "holder")
-		w.wantGrant(back, time.Second, "who waited before")
+		tc.mustRelease(f, "l", "holder")
+		tc.wantGrant(back, time.Second, "who waited before")
 	})
 }
 
-func codeOf(err error) lease.Code {
+func errorCode(err error) lease.Code {
 	var e *Error
 	if errors.As(err, &e) {
 		return e.Code
@@ -363,33 +365,33 @@ func codeOf(err error) lease.Code {
 	return lease.OK
 }
 
-// A request that stood in line and then lost its Raft leader may hold by the time of its answer.
-func TestErrorAfterStandingInLineIsUnknown(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		l, f := w.leader(), w.follower()
-		w.mustHold(l, lockCommand("l", "holder", time.Hour, 1))
+// A request that was queued and then lost contact with the Raft leader may have been granted by the time it fails.
+func TestWaiter_PartitionWhileQueued_OutcomeIsUnknown(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		back := f.background(ctx, lockCommand("l", "waiter", time.Minute, 2), 4*time.Second)
-		w.queued("l", 1)
-		w.isolate(f)
-		if a := <-back; codeOf(a.err) != OutcomeUnknown {
+		back := f.acquireAsync(ctx, lockCommand("l", "waiter", time.Minute, 2), 4*time.Second)
+		tc.awaitQueueLength("l", 1)
+		tc.isolate(f)
+		if a := <-back; errorCode(a.err) != OutcomeUnknown {
 			t.Errorf("answered %+v %v", a.out, a.err)
 		}
 	})
 }
 
-func TestCloseNeverHangsWithCallsUnderWay(t *testing.T) {
+func TestClose_RequestsInFlight_DoesNotHang(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		t.Run(fmt.Sprintf("cut off %v", cut), func(t *testing.T) {
-			inFakeTime(t, 3, func(w *world) {
-				l := w.leader()
-				w.mustHold(l, lockCommand("l", "holder", time.Hour, 1))
-				for _, h := range []*host{l, w.follower()} {
+			runCluster(t, 3, func(tc *testCluster) {
+				l := tc.leader()
+				tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+				for _, h := range []*testHost{l, tc.follower()} {
 					if cut {
-						w.isolate(h)
+						tc.isolate(h)
 					}
-					n := h.up()
+					n := h.runningNode()
 					var calls sync.WaitGroup
 					for i := range 40 {
 						ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -398,17 +400,17 @@ func TestCloseNeverHangsWithCallsUnderWay(t *testing.T) {
 							switch i % 4 {
 							case 0:
 								n.Acquire(ctx, lockCommand("l", fmt.Sprintf("waiter%d", i), time.Hour, uint64(i+2)), time.Hour)
-							case 1: // hangs up about when the node closes
+							case 1: // disconnects at about the time that the node closes
 								time.AfterFunc(time.Duration(i)*time.Millisecond, cancel)
 								n.Acquire(ctx, lockCommand("l", fmt.Sprintf("fleeting%d", i), time.Hour, uint64(i+2)), time.Hour)
 							case 2:
-								n.Do(ctx, lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "l", Lease: leaseOf("holder")})
+								n.Do(ctx, lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "l", Lease: leaseIDFor("holder")})
 							default:
-								n.Query(ctx, lease.Query{Kind: lease.QueryName, Space: lease.Locks, Name: "l"}, locks.Linearizable)
+								n.Query(ctx, lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l"}, locks.Linearizable)
 							}
 						})
 					}
-					w.sleep(10 * time.Millisecond)
+					tc.sleep(10 * time.Millisecond)
 					begin := time.Now()
 					h.stop()
 					if took := time.Since(begin); took > 5*time.Second {
@@ -418,30 +420,30 @@ func TestCloseNeverHangsWithCallsUnderWay(t *testing.T) {
 					if took := time.Since(begin); took > 6*time.Second {
 						t.Errorf("calls under way ended after %v", took)
 					}
-					w.net.HealAll()
+					tc.net.HealAll()
 					h.start()
-					w.ready()
+					tc.awaitReady()
 				}
 			})
 		})
 	}
 }
 
-func TestGrantBetweenTheAnswerAndTheWaitIsNotMissed(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		for _, h := range w.hosts {
+func TestWatch_GrantBeforeRegistration_IsNotMissed(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for _, h := range tc.hosts {
 			name := "lock-" + h.name
-			w.mustHold(h, lockCommand(name, "holder-"+name, time.Minute, 1))
+			tc.mustAcquire(h, lockCommand(name, "holder-"+name, time.Minute, 1))
 			c := lockCommand(name, "waiter-"+name, time.Minute, 2)
 			c.Wait = true
-			if out := w.do(h, c); out.Standing != lease.Waiting {
+			if out := tc.mustSubmit(h, c); out.State != lease.Waiting {
 				t.Fatalf("%+v", out)
 			}
-			w.mustRelease(h, name, "holder-"+name)
-			w.sleep(time.Second) // the grant has been applied everywhere before anybody waits for it
+			tc.mustRelease(h, name, "holder-"+name)
+			tc.sleep(time.Second) // all nodes apply the grant before the watch is registered
 			granted := replica.NewNotifier()
-			waiting := replica.Watch{Key: replica.Key{Space: lease.Locks, Name: name, Lease: c.Lease}, Standing: lease.Waiting}
-			stop := h.up().replication().Watch(waiting, locks.Linearizable, granted.Notify)
+			waiting := replica.Watch{WatchKey: replica.WatchKey{Space: lease.Locks, Name: name, Lease: c.Lease}, Standing: lease.Waiting}
+			stop := h.runningNode().replicatedState().Watch(waiting, locks.Linearizable, granted.Notify)
 			select {
 			case <-granted:
 			case <-time.After(time.Second):
@@ -452,23 +454,23 @@ func TestGrantBetweenTheAnswerAndTheWaitIsNotMissed(t *testing.T) {
 	})
 }
 
-func TestWaitsEndWithAnAnswerWhenTheirSidecarStops(t *testing.T) {
-	inFakeTime(t, 3, func(w *world) {
-		waiters := map[*host]<-chan answerOf{}
-		for _, h := range w.hosts {
-			w.mustHold(w.hosts[0], lockCommand("lock-"+h.name, "holder-"+h.name, time.Minute, 1))
-			waiters[h] = h.background(context.Background(), lockCommand("lock-"+h.name, "waiter-"+h.name, time.Minute, 2),
+func TestWaiter_SidecarStops_ReturnsDraining(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		waiters := map[*testHost]<-chan acquireResult{}
+		for _, h := range tc.hosts {
+			tc.mustAcquire(tc.hosts[0], lockCommand("lock-"+h.name, "holder-"+h.name, time.Minute, 1))
+			waiters[h] = h.acquireAsync(context.Background(), lockCommand("lock-"+h.name, "waiter-"+h.name, time.Minute, 2),
 				time.Minute)
-			w.queued("lock-"+h.name, 1)
+			tc.awaitQueueLength("lock-"+h.name, 1)
 		}
 		for h, back := range waiters {
-			h.up().EndWaits()
+			h.runningNode().CancelWaits()
 			got := <-back
-			var made *Error
-			if !errors.As(got.err, &made) || made.Code != Draining {
+			var nodeErr *Error
+			if !errors.As(got.err, &nodeErr) || nodeErr.Code != Draining {
 				t.Errorf("the waiter at %s was told %v %v", h.name, got.out.Code, got.err)
 			}
-			w.queued("lock-"+h.name, 0)
+			tc.awaitQueueLength("lock-"+h.name, 0)
 		}
 	})
 }

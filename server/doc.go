@@ -1,4 +1,3 @@
-// Package server runs one sidecar: it builds the parts from the configuration, connects them, and
-// stops them in order.
-// It is not for other modules: any release may change it.
+// Package server runs a sidelock node. It builds the components from the configuration, wires them together, and
+// shuts them down gracefully. It is not intended for use by other modules, and any release may change it.
 package server

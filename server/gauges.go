@@ -16,37 +16,37 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// gauges reads the values of a node at each scrape.
-type gauges struct {
+// gaugeSource reads a node's gauge values on each scrape.
+type gaugeSource struct {
 	node     *raftnode.Node
 	api      *httpapi.API
 	clients  *admission.ConnLimit
-	most     int // connections of clients
+	maxConns int // limit on client connections
 	cfg      config.Serve
 	expiries func() []mtls.Expiry
 }
 
-func (g gauges) read() metrics.Gauges {
-	st, counts, bounds := g.node.Status(), g.node.Counts(), g.node.Bounds()
-	running, waiting, held := g.api.Pipelined()
+func (g gaugeSource) read() metrics.Gauges {
+	st, counts, bounds := g.node.Status(), g.node.Counts(), g.node.LocalSettings()
+	running, waiting, held := g.api.PipelineStats()
 	out := metrics.Gauges{
-		ClusterID: st.ClusterID, Ready: st.Ready && len(st.Troubles) == 0, Role: string(st.Role),
+		ClusterID: st.ClusterID, Ready: st.Ready && len(st.Alarms) == 0, Role: string(st.Role),
 		HasLeader: st.Leader != nil, IsRaftLeader: st.IsRaftLeader,
 		HealthyVoters: st.HealthyVoters, FailureTolerance: max(metrics.Unknown, st.FailureTolerance), Term: st.Term,
 		FeatureLevel: uint32(st.Level),
 		LastIndex:    st.LastIndex, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, ReplicaAge: metrics.Unknown,
-		CommitWait: g.node.CommitWait().Seconds(),
-		Sidecars:   countRoles(st), Certificates: g.certificates(),
-		Holds: metrics.Holds(g.node.Holds()), Streams: g.api.Streams(), MaxStreams: httpapi.MaxStreams,
-		CallsRunning: running, MaxCallsRunning: httpapi.MaxRunningCalls,
-		CallsWaiting: waiting, MaxCallsWaiting: httpapi.MaxWaitingCalls,
-		CallsHeld: held, MaxCallsHeld: httpapi.MaxHeldCalls,
-		Connections: g.clients.Open(), MaxConnections: g.most,
-		Leases: counts.Leases, LocksHeld: counts.LocksHeld, ElectionsLed: counts.ElectionsLed,
-		Waiters: counts.Waiters, StateBytes: counts.Bytes, Names: g.names(), Rounds: g.rounds(time.Now()),
+		CommitWait:  g.node.CommitWait().Seconds(),
+		NodesByRole: countRoles(st), Certificates: g.certificates(),
+		Holds: metrics.Holds(g.node.HoldCounts()), Streams: g.api.Streams(), MaxStreams: httpapi.MaxStreams,
+		CallsRunning: running, MaxCallsRunning: httpapi.MaxRunningRequests,
+		CallsWaiting: waiting, MaxCallsWaiting: httpapi.MaxWaitingRequests,
+		CallsHeld: held, MaxCallsHeld: httpapi.MaxPipelineHolds,
+		Connections: g.clients.Open(), MaxConnections: g.maxConns,
+		Leases: counts.Leases, LocksHeld: counts.LocksHeld, ElectionsWithLeader: counts.ElectionsWithLeader,
+		Waiters: counts.Waiters, StateBytes: counts.Bytes, Resources: g.resources(), Rounds: g.rounds(time.Now()),
 		MaxLeases: bounds.MaxLeases, MaxStateBytes: bounds.MaxBytes,
-		Values: counts.Values, ValueBytes: counts.ValueBytes, MaxValueBytes: uint64(bounds.MaxStored()),
-		DataBytes: raftnode.DiskUsage(g.cfg.DataDir), DataFreeBytes: metrics.Unknown, DataSizeBytes: metrics.Unknown,
+		Values: counts.Values, ValueBytes: counts.ValueBytes, MaxValueBytes: uint64(bounds.MaxTotalValueBytes()),
+		DataDirBytes: raftnode.DiskUsage(g.cfg.DataDir), FilesystemFreeBytes: metrics.Unknown, FilesystemSizeBytes: metrics.Unknown,
 		AuditLost: metrics.Unknown,
 	}
 	if age := g.node.ReplicaAge(); age >= 0 {
@@ -56,74 +56,74 @@ func (g gauges) read() metrics.Gauges {
 		out.AuditLost = g.cfg.AuditLost()
 	}
 	if free, size, err := store.Space(g.cfg.DataDir); err == nil {
-		out.DataFreeBytes, out.DataSizeBytes = free, size
+		out.FilesystemFreeBytes, out.FilesystemSizeBytes = free, size
 	}
 	return out
 }
 
-// names returns the locks and elections of --metrics-names, from this node's replica. It returns nil on a
-// node without a replica.
-func (g gauges) names() (all []metrics.Name) {
+// resources returns the locks and elections selected by --metrics-names, read from the local replica. It returns nil
+// on a proxy.
+func (g gaugeSource) resources() (resources []metrics.Resource) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(g.cfg.MetricsNames))) {
 		for kind, space := range map[string]lease.Space{"lock": lease.Locks, "election": lease.Elections} {
-			q := lease.Query{Kind: lease.QueryName, Space: space, Name: name}
-			answer, _, err := g.node.Query(context.Background(), q, locks.Local)
+			q := lease.Query{Kind: lease.QueryResource, Space: space, Name: name}
+			result, _, err := g.node.Query(context.Background(), q, locks.Local)
 			if err != nil {
 				return nil
 			}
-			all = append(all, metrics.Name{Kind: kind, Name: name, Holders: answer.Info.HolderCount,
-				Waiters: answer.Info.QueueLength})
+			resources = append(resources, metrics.Resource{Kind: kind, Name: name, Holders: result.Info.HolderCount,
+				Waiters: result.Info.QueueLength})
 		}
 	}
-	return all
+	return resources
 }
 
-// rounds returns the rounds of the first locks that have any, from this node's replica.
-func (g gauges) rounds(now time.Time) (all []metrics.Round) {
-	q := lease.Query{Kind: lease.QueryNames, Space: lease.Locks, Limit: metrics.MaxNames, Rounds: true}
-	answer, _, err := g.node.Query(context.Background(), q, locks.Local)
+// rounds returns the rounds of up to [metrics.MaxNames] locks, read from the local replica.
+func (g gaugeSource) rounds(now time.Time) (rounds []metrics.Round) {
+	q := lease.Query{Kind: lease.QueryList, Space: lease.Locks, Limit: metrics.MaxNames, Rounds: true}
+	result, _, err := g.node.Query(context.Background(), q, locks.Local)
 	if err != nil {
 		return nil
 	}
 	seconds := func(micros int64) float64 { return float64(micros) / 1e6 }
-	for _, i := range answer.Infos {
+	for _, i := range result.Infos {
 		r := i.Round
-		if r == nil { // none has run yet
+		if r == nil { // no round has run yet
 			continue
 		}
-		ended, undone := r.Ended, int64(0)
-		if r.Outcome == lease.Running {
+		ended, overdue := r.EndedAt, int64(0)
+		if r.State == lease.Running {
 			ended = now.UnixMicro()
 		}
-		if r.Outcome == lease.Failed || r.Outcome == lease.Lost {
-			undone = now.UnixMicro() - ended
-		} else if r.Next != 0 {
-			undone = max(0, now.UnixMicro()-r.Next)
+		if r.State == lease.Failed || r.State == lease.Lost {
+			overdue = now.UnixMicro() - ended
+		} else if r.NextDue != 0 {
+			overdue = max(0, now.UnixMicro()-r.NextDue)
 		}
-		all = append(all, metrics.Round{Lock: i.Name, Node: r.Via, Began: seconds(r.Began), Took: seconds(ended - r.Began),
-			Next: seconds(r.Next), Undone: seconds(undone)})
+		rounds = append(rounds, metrics.Round{Lock: i.Name, Node: r.Via, StartedAt: seconds(r.StartedAt), Duration: seconds(ended - r.StartedAt),
+			NextAt: seconds(r.NextDue), Overdue: seconds(overdue)})
 	}
-	return all
+	return rounds
 }
 
 // certificates returns, for each use, the certificate that expires first.
-func (g gauges) certificates() map[string]metrics.Certificate {
+func (g gaugeSource) certificates() map[string]metrics.Certificate {
 	first := map[string]metrics.Certificate{}
 	for _, e := range g.expiries() {
-		c := metrics.Certificate{Ends: float64(e.NotAfter.Unix()), Due: float64(e.Due().Unix())}
-		if before, known := first[e.Use]; !known || c.Ends < before.Ends {
+		c := metrics.Certificate{ExpiresAt: float64(e.NotAfter.Unix()), RenewAt: float64(e.RenewAt().Unix())}
+		if before, known := first[e.Use]; !known || c.ExpiresAt < before.ExpiresAt {
 			first[e.Use] = c
 		}
 	}
 	return first
 }
 
-// countRoles returns the number of sidecars in each role; nil if the node knows no members yet.
+// countRoles returns the number of nodes in each role, or nil if no members are known yet.
 func countRoles(st raftnode.Status) map[string]int {
 	if len(st.Members) == 0 {
 		return nil
 	}
-	count := map[string]int{string(raftnode.Voter): 0, string(raftnode.Spare): 0, string(raftnode.Agent): 0}
+	count := map[string]int{string(raftnode.Voter): 0, string(raftnode.NonVoter): 0, string(raftnode.Proxy): 0}
 	for _, m := range st.Members {
 		count[string(m.Role)]++
 	}

@@ -21,20 +21,20 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// frontend serves the API and what belongs to it over HTTP.
+// frontend runs the HTTP servers for the API and the admin, ops and peer endpoints.
 type frontend struct {
 	cfg     config.Serve
 	log     *slog.Logger
 	api     *httpapi.API
-	keys    *keys.Ring           // nil: callers need no key
-	cert    *httpapi.Certificate // nil: the API does not use TLS
+	keys    *keys.Keyring        // nil if authentication is disabled
+	cert    *httpapi.Certificate // nil if the API does not use TLS
 	stop    context.CancelCauseFunc
 	servers []*http.Server
 }
 
-// listen opens the API's addresses, its Unix socket, the admin socket and the ops address, and
-// serves them. It also serves events, for other sidecars. It returns the URL of the API. After an
-// error, the caller must shut down the servers that have started.
+// listen opens and serves the API's addresses and Unix socket, the admin socket and the ops address. It also serves
+// the events listener for other nodes. It returns the URL of the API. After an error, the caller must shut down the
+// servers that have already started.
 func (f *frontend) listen(events net.Listener, clients *admission.ConnLimit, ops int) (url string, err error) {
 	addresses, err := f.listenAPI()
 	f.serve(f.api.Handler(), clients, addresses...)
@@ -47,13 +47,13 @@ func (f *frontend) listen(events net.Listener, clients *admission.ConnLimit, ops
 			return "", fmt.Errorf("open the API's socket: %w; choose another with --api-socket", err)
 		}
 		f.log.Info("serving the API", "socket", socket, "keys", f.keys.Len())
-		f.serve(f.api.SocketHandler(), clients, httpapi.Watch(l))
+		f.serve(f.api.SocketHandler(), clients, httpapi.TrackingListener(l))
 	}
 	f.serve(f.api.PeerHandler(), nil, events)
 	if l, err := listenSocket(filepath.Join(f.cfg.DataDir, config.AdminSocket), adminSocketMode); err != nil {
 		f.log.Warn("administrators' calls are not available: their socket cannot be made", "err", err)
 	} else {
-		f.serve(f.api.AdminHandler(), nil, httpapi.Watch(l))
+		f.serve(f.api.AdminHandler(), nil, httpapi.TrackingListener(l))
 	}
 	if addr := f.cfg.OpsAddr; addr != "" {
 		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
@@ -63,10 +63,10 @@ func (f *frontend) listen(events net.Listener, clients *admission.ConnLimit, ops
 		f.log.Info("serving probes and metrics", "addr", l.Addr().String())
 		f.serve(f.api.OpsHandler(), admission.NewConnLimit(ops, f.log), l)
 	}
-	return urlOf(addresses[0].Addr(), f.cert != nil), nil
+	return displayURL(addresses[0].Addr(), f.cert != nil), nil
 }
 
-// serve serves listeners in the background. An error that is not a shutdown stops the sidecar.
+// serve serves h on the listeners in the background. Any error other than a shutdown stops the node.
 func (f *frontend) serve(h http.Handler, limit *admission.ConnLimit, listeners ...net.Listener) {
 	s := httpapi.NewServer(h, f.log, limit)
 	f.servers = append(f.servers, s)
@@ -79,9 +79,9 @@ func (f *frontend) serve(h http.Handler, limit *admission.ConnLimit, listeners .
 	}
 }
 
-// urlOf returns the URL of an address, for people.
-func urlOf(addr net.Addr, secure bool) string {
-	host, port, _ := net.SplitHostPort(addr.String()) // an address of a listener has both
+// displayURL returns a human-readable URL for a listener address.
+func displayURL(addr net.Addr, secure bool) string {
+	host, port, _ := net.SplitHostPort(addr.String()) // a listener address always has both
 	switch host {
 	case "127.0.0.1", "::1", "0.0.0.0", "::":
 		host = "localhost"
@@ -92,9 +92,9 @@ func urlOf(addr net.Addr, secure bool) string {
 	return "http://" + net.JoinHostPort(host, port)
 }
 
-// listenAPI opens the API's addresses. After an error it also returns the listeners that are open
-// already: their server closes them.
-func (f *frontend) listenAPI() (open []net.Listener, err error) {
+// listenAPI opens the API's addresses. On error it also returns the listeners opened so far, which their server
+// closes.
+func (f *frontend) listenAPI() (listeners []net.Listener, err error) {
 	listen := func(addr string) error {
 		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
 		if err != nil {
@@ -102,35 +102,36 @@ func (f *frontend) listenAPI() (open []net.Listener, err error) {
 		}
 		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
 		if f.cert != nil {
-			l = f.cert.Secure(l, f.log)
+			l = f.cert.WrapListener(l, f.log)
 		}
-		open = append(open, l)
+		listeners = append(listeners, l)
 		return nil
 	}
 	for _, addr := range f.cfg.APIAddr {
 		if err := listen(addr); err != nil {
-			return open, err
+			return listeners, err
 		}
 	}
-	var taken []netip.AddrPort
-	for _, l := range open {
+	var bound []netip.AddrPort
+	for _, l := range listeners {
 		at := l.Addr().(*net.TCPAddr).AddrPort()
-		taken = append(taken, netip.AddrPortFrom(at.Addr().Unmap(), at.Port()))
+		bound = append(bound, netip.AddrPortFrom(at.Addr().Unmap(), at.Port()))
 	}
-	for _, other := range config.OtherLoopback(taken) {
+	for _, other := range config.MissingLoopbacks(bound) {
 		err := listen(other.String())
 		if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT) {
-			continue // a machine without IPv6 lacks ::1
+			continue // a host without IPv6 has no ::1
 		}
 		if err != nil {
-			return open, fmt.Errorf("%w: clients that call localhost may connect there", err)
+			return listeners, fmt.Errorf("%w: clients that call localhost may connect there", err)
 		}
 	}
-	return open, nil
+	return listeners, nil
 }
 
-// listenSocket opens a Unix socket at path, in place of that of a process that has ended. Other users could
-// connect before its mode is set, so it gets its name only after that. It stays when the sidecar stops.
+// listenSocket opens a Unix socket at path, replacing a stale socket left by an exited process. The socket is created
+// in a private directory and moved to path only after its mode is set, so that other users cannot connect in between.
+// The socket file is not removed at shutdown.
 func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
 		return nil, fmt.Errorf("%s exists and is no socket: it is left alone", path)
@@ -146,9 +147,9 @@ func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
 	}
 	setName := os.Rename
 	if errors.Is(err, fs.ErrNotExist) {
-		setName = os.Link // fails if another sidecar has made the socket meanwhile
+		setName = os.Link // fails if another node has created the socket in the meantime
 	}
-	private, err := os.MkdirTemp(filepath.Dir(path), "a") // short: a socket's path has about 100 bytes at most
+	private, err := os.MkdirTemp(filepath.Dir(path), "a") // socket paths are limited to about 100 bytes
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +158,7 @@ func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.SetUnlinkOnClose(false) // it would look for the first name
+	l.SetUnlinkOnClose(false) // Close would unlink the temporary path
 	if err := os.Chmod(l.Addr().String(), mode); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// Clients that call localhost try both addresses. Another program at one of them would get API keys.
-func TestListenAPI_OneLoopbackAddress_TakesBoth(t *testing.T) {
+// Clients that connect to localhost try both loopback addresses, so another program listening on either could capture
+// API keys.
+func TestListenAPI_OneLoopbackAddress_BindsBoth(t *testing.T) {
 	listen := func(addr string) ([]net.Listener, error) {
 		f := frontend{cfg: config.Serve{APIAddr: []string{addr}}, log: slog.New(slog.DiscardHandler)}
 		open, err := f.listenAPI()
@@ -22,17 +23,17 @@ func TestListenAPI_OneLoopbackAddress_TakesBoth(t *testing.T) {
 		})
 		return open, err
 	}
-	stranger, err := net.Listen("tcp", "[::1]:0")
-	if err != nil { // no IPv6: the API needs only the address that there is
+	squatter, err := net.Listen("tcp", "[::1]:0")
+	if err != nil { // without IPv6, the API needs only 127.0.0.1
 		if open, err := listen("127.0.0.1:0"); err != nil || len(open) != 1 {
 			t.Errorf("without IPv6: %v, %v", open, err)
 		}
 		return
 	}
-	defer stranger.Close()
-	_, port, _ := net.SplitHostPort(stranger.Addr().String())
+	defer squatter.Close()
+	_, port, _ := net.SplitHostPort(squatter.Addr().String())
 	if _, err := listen("127.0.0.1:" + port); !errors.Is(err, syscall.EADDRINUSE) {
-		t.Errorf("beside a stranger at %s: %v", stranger.Addr(), err)
+		t.Errorf("beside a stranger at %s: %v", squatter.Addr(), err)
 	}
 	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {
 		open, err := listen(addr)

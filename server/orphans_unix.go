@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// reapOrphans makes the kernel remove each child of this process when it ends. The first process of a
-// container gets orphans, such as those of a health check that was killed, and they would stay as zombies.
-// A sidecar starts no process itself.
+// reapOrphans makes the kernel reap the children of this process when they exit. PID 1 in a container inherits
+// orphans, such as those of a killed health check, which would otherwise remain as zombies. The server starts no
+// processes of its own.
 func reapOrphans() { signal.Ignore(syscall.SIGCHLD) }

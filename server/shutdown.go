@@ -20,15 +20,16 @@ const exitFatal = 1
 // fatalError is the cause of a shutdown after an error.
 type fatalError struct{ error }
 
-// stopFatally begins an orderly shutdown after a fatal error. The process exits after fatalGrace at
-// the latest, because the shutdown may hang on a failed disk.
+// stopFatally starts a graceful shutdown after a fatal error. The process exits after fatalExitTimeout at the latest,
+// because the shutdown may hang on a failed disk.
 func stopFatally(log *slog.Logger, stop context.CancelCauseFunc, err error) {
 	log.Error("this node must stop", "err", err)
 	stop(fatalError{err})
-	time.AfterFunc(fatalGrace, func() { os.Exit(exitFatal) })
+	time.AfterFunc(fatalExitTimeout, func() { os.Exit(exitFatal) })
 }
 
-// fatalCause returns the error that ended ctx; nil if ctx still runs or ended in order.
+// fatalCause returns the fatal error that canceled ctx, or nil if ctx is still active or was canceled for another
+// reason.
 func fatalCause(ctx context.Context) error {
 	if fatal, ok := errors.AsType[fatalError](context.Cause(ctx)); ok {
 		return fatal.error
@@ -36,56 +37,56 @@ func fatalCause(ctx context.Context) error {
 	return nil
 }
 
-// drain refuses new acquires, and serves clients until they hold nothing through this sidecar, for
-// at most timeout. It gives up earlier if most voters have gone, as when all sidecars are stopped: clients
+// drain rejects new acquires and keeps serving clients until they hold nothing through this sidecar, for at most
+// timeout. It gives up early if the quorum is lost, as happens when all nodes are stopped together, because clients
 // can then neither renew nor release. It releases nothing: a lock that is still held expires after its TTL.
 func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 	node.Drain()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	notice := time.AfterFunc(drainNotice, func() {
+	notice := time.AfterFunc(drainLogDelay, func() {
 		log.Info("waiting for clients to release what they hold here; a second signal (Ctrl-C) stops at once", "at_most",
 			timeout)
 	})
 	defer notice.Stop()
 	go func() {
 		defer cancel()
-		for majoritySilence(node.Status().Members) < majorityWithin {
+		for sinceQuorumContact(node.Status().Members) < quorumLossTimeout {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(drainNotice):
+			case <-time.After(drainLogDelay):
 			}
 		}
 		log.Info("most voters are gone, so clients can release nothing here")
 	}()
-	if left := node.AwaitIdle(ctx); left > 0 {
-		log.Info("clients still hold locks or wait for them; what is held lives out its TTL", "places", left)
+	if remaining := node.AwaitIdle(ctx); remaining > 0 {
+		log.Info("clients still hold locks or wait for them; what is held lives out its TTL", "places", remaining)
 	}
 }
 
-// majoritySilence returns how long ago a majority of the voters could last be reached. Voters that were
-// stopped in order do not count: probably the whole group stops.
-func majoritySilence(members []raftnode.Member) time.Duration {
-	silences := []time.Duration{}
+// sinceQuorumContact returns the time since a quorum of voters was last reachable. Voters that were stopped
+// gracefully count as unreachable right away, because the whole cluster is probably shutting down.
+func sinceQuorumContact(members []raftnode.Member) time.Duration {
+	ages := []time.Duration{}
 	for _, m := range members {
 		switch {
 		case m.Role != raftnode.Voter:
-		case !m.Healthy && (m.Ended || m.LastContact < 0):
-			silences = append(silences, math.MaxInt64)
+		case !m.Healthy && (m.Stopped || m.LastContact < 0):
+			ages = append(ages, math.MaxInt64)
 		default:
-			silences = append(silences, m.LastContact)
+			ages = append(ages, m.LastContact)
 		}
 	}
-	if len(silences) == 0 {
+	if len(ages) == 0 {
 		return 0
 	}
-	slices.Sort(silences)
-	return silences[len(silences)/2]
+	slices.Sort(ages)
+	return ages[len(ages)/2]
 }
 
-// drainTimeout returns how long to drain. A group of one does not drain by default. No other
-// sidecar can serve its clients meanwhile, and their locks outlive a restart.
+// drainTimeout returns how long to drain. A single-node cluster does not drain by default, because no other sidecar
+// can serve its clients in the meantime and their locks survive a restart.
 func drainTimeout(members int, cfg config.Serve) time.Duration {
 	if members == 1 && !cfg.DrainAlone {
 		return 0
@@ -93,8 +94,8 @@ func drainTimeout(members int, cfg config.Serve) time.Duration {
 	return cfg.DrainTimeout
 }
 
-// leave removes an ephemeral node from the group, so that the others do not wait for it to return.
-func leave(node *raftnode.Node, log *slog.Logger) {
+// leaveCluster removes an ephemeral node from the cluster, so that the other nodes do not wait for it to return.
+func leaveCluster(node *raftnode.Node, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	log.Info("leaving the group", "at_most", leaveTimeout)
@@ -103,15 +104,14 @@ func leave(node *raftnode.Node, log *slog.Logger) {
 	}
 }
 
-// shutDown ends waiting acquires, lets requests under way finish, hands over Raft leadership, and
-// closes the node.
-func shutDown(node *raftnode.Node, servers []*http.Server) error {
-	node.EndWaits()
-	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+// shutdown cancels waiting acquires, lets in-flight requests finish, transfers Raft leadership, and closes the node.
+func shutdown(node *raftnode.Node, servers []*http.Server) error {
+	node.CancelWaits()
+	ctx, cancel := context.WithTimeout(context.Background(), httpShutdownTimeout)
 	defer cancel()
 	for _, s := range servers {
 		if s.Shutdown(ctx) != nil {
-			s.Close() // requests that are still open see the connection close
+			s.Close() // drop the connections of unfinished requests
 		}
 	}
 	ctx, cancel = context.WithTimeout(context.Background(), closeTimeout)

@@ -8,7 +8,7 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-func TestDrainTimeout_GroupOfOne_IsZeroUnlessSet(t *testing.T) {
+func TestDrainTimeout_SingleNode_IsZeroUnlessSet(t *testing.T) {
 	const given = 25 * time.Second
 	for _, c := range []struct {
 		members int
@@ -21,25 +21,25 @@ func TestDrainTimeout_GroupOfOne_IsZeroUnlessSet(t *testing.T) {
 	}
 }
 
-func TestMajoritySilence_VotersGone_CountsFromTheLossOfTheMajority(t *testing.T) {
+func TestSinceQuorumContact_VotersDown_CountsFromQuorumLoss(t *testing.T) {
 	voter := raftnode.Sidecar{Role: raftnode.Voter}
-	self := raftnode.Member{Sidecar: voter, Healthy: true}
-	silent := func(d time.Duration) raftnode.Member { return raftnode.Member{Sidecar: voter, LastContact: d} }
-	ended := silent(time.Second)
-	ended.Ended = true
-	spare := raftnode.Member{Sidecar: raftnode.Sidecar{Role: raftnode.Spare}, LastContact: time.Hour}
+	self := raftnode.Member{Node: voter, Healthy: true}
+	unreachable := func(d time.Duration) raftnode.Member { return raftnode.Member{Node: voter, LastContact: d} }
+	ended := unreachable(time.Second)
+	ended.Stopped = true
+	nonVoter := raftnode.Member{Node: raftnode.Sidecar{Role: raftnode.NonVoter}, LastContact: time.Hour}
 	for name, c := range map[string]struct {
 		members []raftnode.Member
 		gone    bool
 	}{
-		"a majority answers":   {[]raftnode.Member{self, self, silent(time.Hour), spare}, false},
-		"lost just now":        {[]raftnode.Member{self, silent(time.Second), silent(time.Hour)}, false},
-		"lost long ago":        {[]raftnode.Member{self, silent(time.Minute), silent(time.Hour)}, true},
-		"never heard of":       {[]raftnode.Member{self, silent(-1), silent(-1)}, true},
+		"a majority answers":   {[]raftnode.Member{self, self, unreachable(time.Hour), nonVoter}, false},
+		"lost just now":        {[]raftnode.Member{self, unreachable(time.Second), unreachable(time.Hour)}, false},
+		"lost long ago":        {[]raftnode.Member{self, unreachable(time.Minute), unreachable(time.Hour)}, true},
+		"never heard of":       {[]raftnode.Member{self, unreachable(-1), unreachable(-1)}, true},
 		"stopped in order now": {[]raftnode.Member{self, ended, ended}, true},
 		"one stopped in order": {[]raftnode.Member{self, self, ended}, false},
 	} {
-		if got := majoritySilence(c.members); (got >= majorityWithin) != c.gone {
+		if got := sinceQuorumContact(c.members); (got >= quorumLossTimeout) != c.gone {
 			t.Errorf("%s: silent for %s", name, got)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// A server may close its listener when the next process has taken the name.
-func TestSocketClose_LeavesNextOne(t *testing.T) {
+// A server may close its listener after the next process has taken over the path.
+func TestListenSocket_CloseOldListener_KeepsNewSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	l, err := listenSocket(path, apiSocketMode)
 	if err != nil {
@@ -32,8 +32,8 @@ func TestSocketClose_LeavesNextOne(t *testing.T) {
 	}
 }
 
-// Otherwise the first one would run without its socket, and not notice it.
-func TestSocket_TwoStartAtOnce_OneGetsIt(t *testing.T) {
+// If both succeeded, the first would run without its socket and not notice.
+func TestListenSocket_ConcurrentStart_ExactlyOneSucceeds(t *testing.T) {
 	for range 100 {
 		path, opened := filepath.Join(t.TempDir(), "s"), make(chan net.Listener, 2)
 		for range 2 {
@@ -57,7 +57,7 @@ func TestSocket_TwoStartAtOnce_OneGetsIt(t *testing.T) {
 	}
 }
 
-func TestAdminSocket_ReplacesOldOne_ForItsOwnerOnly(t *testing.T) {
+func TestAdminSocket_ReplacesStaleSocket_OwnerOnly(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, config.AdminSocket)
 	old, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})

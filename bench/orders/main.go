@@ -1,6 +1,5 @@
-// Command orders measures how many orders a second an application processes if each order has a lock of
-// its own: with sidelock, with a row lock of PostgreSQL, and with a lock in Redis. It needs PostgreSQL,
-// Redis and root.
+// Command orders measures how many orders per second an application can process with one lock per order. It compares
+// sidelock, PostgreSQL row locks and Redis locks. It requires PostgreSQL and Redis, and must run as root.
 //
 //	cd bench/orders && go run .
 package main
@@ -20,14 +19,14 @@ import (
 
 const (
 	orders      = 10_000
-	connections = 20 // to the database, as a pool usually has
+	connections = 20 // a typical size for a database pool
 )
 
-// errTaken means that another worker processes the order.
-var errTaken = errors.New("the order is taken")
+// errOrderLocked means that another worker is processing the order.
+var errOrderLocked = errors.New("the order is taken")
 
-// process processes one order: it asks somebody else, such as a payment service, and writes the result.
-type process func(ctx context.Context, id int, ask func()) error
+// processFunc processes one order. It calls an external service, such as a payment provider, and writes the result.
+type processFunc func(ctx context.Context, id int, ask func()) error
 
 func main() {
 	workers := flag.Int("workers", 256, "orders in work at the same time")
@@ -51,48 +50,48 @@ func run(ctx context.Context, workers int, length time.Duration, rounds int) err
 	defer s.stop()
 	kinds := []struct {
 		name    string
-		process process
+		process processFunc
 	}{{"PostgreSQL alone", s.withRowLock}, {"sidelock", s.withSidelock}, {"Redis", s.withRedis}}
 	fmt.Println("| another service takes | " + kinds[0].name + " | " + kinds[1].name + " | " + kinds[2].name + " |\n|---|---|---|---|")
-	for _, asking := range []time.Duration{0, 20 * time.Millisecond, 200 * time.Millisecond} {
+	for _, serviceLatency := range []time.Duration{0, 20 * time.Millisecond, 200 * time.Millisecond} {
 		var best [3]float64
 		for range rounds {
 			for i, k := range kinds {
-				perSecond, err := measure(ctx, k.process, workers, length, asking)
+				perSecond, err := measure(ctx, k.process, workers, length, serviceLatency)
 				if err != nil {
 					return fmt.Errorf("%s: %w", k.name, err)
 				}
 				best[i] = max(best[i], perSecond)
 			}
 		}
-		fmt.Printf("| %v | %.0f /s | %.0f /s | %.0f /s |\n", asking, best[0], best[1], best[2])
+		fmt.Printf("| %v | %.0f /s | %.0f /s | %.0f /s |\n", serviceLatency, best[0], best[1], best[2])
 	}
 	return nil
 }
 
-// measure returns how many orders are processed each second.
-func measure(ctx context.Context, do process, workers int, length, asking time.Duration) (float64, error) {
+// measure returns the number of orders processed per second.
+func measure(ctx context.Context, do processFunc, workers int, length, serviceLatency time.Duration) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, length)
 	defer cancel()
 	var done atomic.Int64
 	var failed error
 	var once sync.Once
-	var all sync.WaitGroup
-	began := time.Now()
+	var wg sync.WaitGroup
+	start := time.Now()
 	for range workers {
-		all.Go(func() {
+		wg.Go(func() {
 			for ctx.Err() == nil {
-				err := do(ctx, rand.IntN(orders), func() { time.Sleep(asking) })
+				err := do(ctx, rand.IntN(orders), func() { time.Sleep(serviceLatency) })
 				switch {
 				case err == nil:
 					done.Add(1)
-				case !errors.Is(err, errTaken) && ctx.Err() == nil:
+				case !errors.Is(err, errOrderLocked) && ctx.Err() == nil:
 					once.Do(func() { failed = err })
 					cancel()
 				}
 			}
 		})
 	}
-	all.Wait()
-	return float64(done.Load()) / time.Since(began).Seconds(), failed
+	wg.Wait()
+	return float64(done.Load()) / time.Since(start).Seconds(), failed
 }

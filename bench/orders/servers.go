@@ -22,14 +22,14 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// servers are PostgreSQL, Redis and three sidecars, each with its defaults.
+// servers holds PostgreSQL, Redis and three sidecars, all with default settings.
 type servers struct {
 	dir       string
 	processes []*exec.Cmd
 	db        *pgxpool.Pool
 	redis     *redis.Client
 	sidecars  []*client.Client
-	number    atomic.Uint64 // of the last lock in Redis
+	number    atomic.Uint64 // value of the most recent Redis lock
 }
 
 func startServers(ctx context.Context) (s *servers, err error) {
@@ -51,7 +51,7 @@ func (s *servers) stop() {
 		s.db.Close()
 	}
 	for _, p := range s.processes {
-		_ = p.Process.Signal(syscall.SIGINT) // it may have ended
+		_ = p.Process.Signal(syscall.SIGINT) // it may have exited already
 		_ = p.Wait()
 	}
 	os.RemoveAll(s.dir)
@@ -66,7 +66,7 @@ func (s *servers) start(c *exec.Cmd) error {
 	return nil
 }
 
-// startPostgres starts a server as the user postgres, because it refuses to run as root.
+// startPostgres starts PostgreSQL as the user postgres, because the server does not run as root.
 func (s *servers) startPostgres(ctx context.Context) error {
 	programs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	owner, err := user.Lookup("postgres")
@@ -94,7 +94,7 @@ func (s *servers) startPostgres(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := await(ctx, s.db.Ping); err != nil {
+	if err := retryUntilSuccess(ctx, s.db.Ping); err != nil {
 		return err
 	}
 	_, err = s.db.Exec(ctx, fmt.Sprintf(`CREATE TABLE orders (id int PRIMARY KEY, steps int DEFAULT 0, token bigint NOT NULL DEFAULT 0)
@@ -114,22 +114,22 @@ func (s *servers) startRedis(ctx context.Context) error {
 		return fmt.Errorf("install Redis: apt-get install redis-server: %w", err)
 	}
 	s.redis = redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + port, PoolSize: 256})
-	return await(ctx, func(ctx context.Context) error { return s.redis.Ping(ctx).Err() })
+	return retryUntilSuccess(ctx, func(ctx context.Context) error { return s.redis.Ping(ctx).Err() })
 }
 
-// startSidecars builds sidelock and starts a group of three.
+// startSidecars builds sidelock and starts a three-node cluster.
 func (s *servers) startSidecars(ctx context.Context) error {
 	build := exec.CommandContext(ctx, "go", "build", "-o", s.dir+"/sidelock", ".")
 	build.Dir, build.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build sidelock: %w: %s", err, out)
 	}
-	group := exec.Command(s.dir+"/sidelock", "dev", "--base-port", "0", "--data-dir", s.dir+"/sidecars")
-	out, err := group.StdoutPipe()
+	cluster := exec.Command(s.dir+"/sidelock", "dev", "--base-port", "0", "--data-dir", s.dir+"/sidecars")
+	out, err := cluster.StdoutPipe()
 	if err != nil {
 		return err
 	}
-	if err := s.start(group); err != nil {
+	if err := s.start(cluster); err != nil {
 		return err
 	}
 	row := regexp.MustCompile(`^n\d+ +(http\S+)`)
@@ -147,8 +147,8 @@ func (s *servers) startSidecars(ctx context.Context) error {
 	return lines.Err()
 }
 
-// await repeats do until it succeeds.
-func await(ctx context.Context, do func(context.Context) error) error {
+// retryUntilSuccess calls do until it succeeds, for at most 30 seconds.
+func retryUntilSuccess(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for {

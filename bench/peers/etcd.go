@@ -21,21 +21,21 @@ const (
 	basePort = 23790
 )
 
-// cluster is a running etcd cluster with etcd's defaults.
+// cluster is a running etcd cluster with default settings.
 type cluster struct {
 	dir     string
 	members []*exec.Cmd
 }
 
-// start builds etcd and runs three members on loopback.
-func start() (*cluster, error) {
+// startEtcd builds etcd and starts three members on loopback.
+func startEtcd() (*cluster, error) {
 	dir, err := os.MkdirTemp("", "etcd-bench-")
 	if err != nil {
 		return nil, err
 	}
 	c := &cluster{dir: dir, members: make([]*exec.Cmd, nodes)}
 	build := exec.Command("go", "build", "-o", c.binary(), "go.etcd.io/etcd/server/v3")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as its releases are built
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as in etcd's release builds
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, errors.Join(fmt.Errorf("build etcd: %w: %s", err, out), os.RemoveAll(dir))
 	}
@@ -50,7 +50,7 @@ func start() (*cluster, error) {
 
 func (c *cluster) binary() string { return filepath.Join(c.dir, "etcd") }
 
-// run starts a member, for the first time or again.
+// run starts or restarts member i.
 func (c *cluster) run(i int) error {
 	var members []string
 	for m := range nodes {
@@ -80,7 +80,7 @@ func (c *cluster) stop() {
 	os.RemoveAll(c.dir)
 }
 
-// leader returns the number of the Raft leader.
+// leader returns the index of the member that is the Raft leader.
 func (c *cluster) leader(ctx context.Context) (int, error) {
 	for i := range nodes {
 		client, err := connect(i)
@@ -106,13 +106,13 @@ func connect(i int) (*clientv3.Client, error) {
 		Logger: zap.NewNop()})
 }
 
-// usage returns the CPU time and the resident memory of all members so far.
+// usage returns the cumulative CPU time and the current resident memory in bytes, summed over all members.
 func (c *cluster) usage() (cpu time.Duration, memory int64) {
 	for _, m := range c.members {
 		dir := fmt.Sprintf("/proc/%d/", m.Process.Pid)
 		threads, _ := filepath.Glob(dir + "task/*/schedstat") // fails only for a malformed pattern
 		for _, t := range threads {
-			b, _ := os.ReadFile(t) // fails if the thread has ended
+			b, _ := os.ReadFile(t) // fails if the thread has exited
 			running, _, _ := strings.Cut(string(b), " ")
 			ns, _ := strconv.Atoi(running)
 			cpu += time.Duration(ns)

@@ -17,7 +17,7 @@ import (
 	"gonum.org/v1/plot/vg/vgsvg"
 )
 
-// point is a line that `bench -growth -json` prints.
+// point is one line of the output of `bench -growth -json`.
 type point struct {
 	Of    string  `json:"of"`
 	Count int     `json:"count"`
@@ -25,7 +25,7 @@ type point struct {
 	Value float64 `json:"value"`
 }
 
-// curve is one cost against one count.
+// curve is a series of measurements of one cost as a function of one count.
 type curve struct {
 	of, cost string
 	points   plotter.XYs
@@ -37,7 +37,7 @@ const (
 	columns    = 2
 )
 
-// writeGrowth measures how the costs of sidelock grow, and draws them into bench/growth.svg.
+// writeGrowth measures how sidelock's costs scale and plots them in bench/growth.svg.
 func writeGrowth(ctx context.Context) error {
 	bench, err := buildBench()
 	if err != nil {
@@ -60,7 +60,7 @@ func writeGrowth(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", lines.Bytes(), err)
 		}
 		fmt.Printf("%9d %-9s %10.2f  %s\n", p.Count, p.Of, p.Value, p.Cost)
-		curves = add(curves, p)
+		curves = addPoint(curves, p)
 	}
 	if err := cmd.Wait(); err != nil {
 		return err
@@ -68,7 +68,7 @@ func writeGrowth(ctx context.Context) error {
 	return drawCurves(curves, "../growth.svg")
 }
 
-func add(curves []*curve, p point) []*curve {
+func addPoint(curves []*curve, p point) []*curve {
 	at := plotter.XY{X: float64(p.Count), Y: p.Value}
 	for _, c := range curves {
 		if c.of == p.Of && c.cost == p.Cost {
@@ -79,8 +79,8 @@ func add(curves []*curve, p point) []*curve {
 	return append(curves, &curve{p.Of, p.Cost, plotter.XYs{at}})
 }
 
-// drawCurves draws each curve into a plot of its own. Both axes are logarithmic: what grows in
-// proportion to the count rises by one decade in one.
+// drawCurves draws each curve in a separate plot. Both axes are logarithmic, so a cost that is proportional to the
+// count rises by one decade per decade.
 func drawCurves(curves []*curve, path string) error {
 	rows := (len(curves) + columns - 1) / columns
 	plots := make([][]*plot.Plot, rows)
@@ -115,7 +115,7 @@ func drawCurves(curves []*curve, path string) error {
 	return f.Close()
 }
 
-// shortTicks marks the powers of ten, and writes 1000 as 1k.
+// shortTicks labels the powers of ten in abbreviated form, such as 1k for 1000.
 func shortTicks(low, high float64) []plot.Tick {
 	ticks := plot.LogTicks{Prec: -1}.Ticks(low, high)
 	for i := range ticks {
@@ -145,7 +145,7 @@ func drawCurve(c *curve) (*plot.Plot, error) {
 	line.Color = color.RGBA{R: 0x1f, G: 0x5f, B: 0xbf, A: 0xff}
 	dots.Color, dots.Shape = line.Color, draw.CircleGlyph{}
 	p.Add(plotter.NewGrid(), line, dots)
-	// A decade more on each side, so that a cost that does not grow looks like it.
+	// Pad the Y axis to span more than a decade, so that a constant cost looks flat.
 	low, high := c.points[0].Y, c.points[0].Y
 	for _, at := range c.points {
 		low, high = min(low, at.Y), max(high, at.Y)

@@ -33,7 +33,7 @@ func main() {
 	case *growth:
 		err = writeGrowth(ctx)
 	default:
-		err = one(ctx, *name, *clients, *length)
+		err = printEtcdMeasurement(ctx, *name, *clients, *length)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "peers:", err)
@@ -41,9 +41,9 @@ func main() {
 	}
 }
 
-// one prints one measurement of etcd.
-func one(ctx context.Context, name string, clients int, length time.Duration) error {
-	c, err := start()
+// printEtcdMeasurement runs one workload against etcd and prints the result.
+func printEtcdMeasurement(ctx context.Context, name string, clients int, length time.Duration) error {
+	c, err := startEtcd()
 	if err != nil {
 		return err
 	}
@@ -55,78 +55,79 @@ func one(ctx context.Context, name string, clients int, length time.Duration) er
 	return err
 }
 
-// figures are what a measurement found. Not every work has all.
-type figures struct {
+// measurement is the result of running one workload. Each workload sets only some of the fields.
+type measurement struct {
 	PerSecond float64 `json:"per_second"`
 	P50       float64 `json:"p50_ms"`
 	P99       float64 `json:"p99_ms"`
-	CPU       float64 `json:"nodes_cpu_us"` // of all nodes, for each unit; idle: for each second
-	Memory    float64 `json:"memory_bytes"` // resident, of a node; hold: for each lock
+	CPU       float64 `json:"nodes_cpu_us"` // all nodes, per operation (idle: per second)
+	Memory    float64 `json:"memory_bytes"` // resident, per node (hold: per lock)
 	Median    float64 `json:"median_ms"`    // failover
 	Worst     float64 `json:"worst_ms"`     // failover
 }
 
 const (
-	warmup    = 2 * time.Second
-	heldLocks = 100_000
-	kills     = 20
+	warmup         = 2 * time.Second
+	heldLocks      = 100_000
+	failoverTrials = 20
 )
 
-func (c *cluster) measure(ctx context.Context, name string, n int, length time.Duration) (figures, error) {
+func (c *cluster) measure(ctx context.Context, name string, n int, length time.Duration) (measurement, error) {
 	clients := make([]*client, n)
 	for i := range clients {
 		conn, err := connect(i)
 		if err != nil {
-			return figures{}, err
+			return measurement{}, err
 		}
 		defer conn.Close()
 		clients[i] = &client{Client: conn, number: i, of: n}
 	}
-	switch w, ok := works[name]; {
+	switch w, ok := workloads[name]; {
 	case ok:
 		return c.load(ctx, w, clients, length)
 	case name == "idle":
 		return c.idle(ctx, length), nil
 	case name == "hold":
 		_, before := c.usage()
-		err := hold(ctx, clients, heldLocks)
+		err := holdLocks(ctx, clients, heldLocks)
 		_, after := c.usage()
-		return figures{Memory: float64(after-before) / nodes / heldLocks}, err
+		return measurement{Memory: float64(after-before) / nodes / heldLocks}, err
 	case name == "failover":
 		return c.failOvers(ctx)
 	}
-	return figures{}, fmt.Errorf("unknown work %q", name)
+	return measurement{}, fmt.Errorf("unknown work %q", name)
 }
 
-// settled is the age of an idle cluster, as in the bench of the parent directory.
-const settled = 10 * time.Second
+// idleWarmup is how long a cluster runs before its idle cost is measured. It matches the benchmark in the parent
+// directory.
+const idleWarmup = 10 * time.Second
 
-func (c *cluster) idle(ctx context.Context, length time.Duration) figures {
-	rest(ctx, settled)
+func (c *cluster) idle(ctx context.Context, length time.Duration) measurement {
+	sleepContext(ctx, idleWarmup)
 	before, _ := c.usage()
-	rest(ctx, length)
+	sleepContext(ctx, length)
 	after, memory := c.usage()
-	return figures{CPU: float64((after - before).Microseconds()) / length.Seconds(), Memory: float64(memory) / nodes}
+	return measurement{CPU: float64((after - before).Microseconds()) / length.Seconds(), Memory: float64(memory) / nodes}
 }
 
-func (c *cluster) failOvers(ctx context.Context) (figures, error) {
+func (c *cluster) failOvers(ctx context.Context) (measurement, error) {
 	var gaps []time.Duration
-	for i := range kills {
+	for i := range failoverTrials {
 		gap, err := c.failOver(ctx, i)
 		if err != nil {
-			return figures{}, err
+			return measurement{}, err
 		}
 		gaps = append(gaps, gap)
 	}
 	slices.Sort(gaps)
-	return figures{Median: millis(gaps[kills/2]), Worst: millis(gaps[kills-1])}, nil
+	return measurement{Median: millis(gaps[failoverTrials/2]), Worst: millis(gaps[failoverTrials-1])}, nil
 }
 
-// load drives the cluster in a closed loop.
-func (c *cluster) load(ctx context.Context, w work, clients []*client, length time.Duration) (figures, error) {
+// load runs a workload in a closed loop and measures it for length after a warmup.
+func (c *cluster) load(ctx context.Context, w workload, clients []*client, length time.Duration) (measurement, error) {
 	if w.prepare != nil {
-		if err := each(clients, func(cl *client) error { return w.prepare(ctx, cl) }); err != nil {
-			return figures{}, fmt.Errorf("prepare: %w", err)
+		if err := forEachClient(clients, func(cl *client) error { return w.prepare(ctx, cl) }); err != nil {
+			return measurement{}, fmt.Errorf("prepare: %w", err)
 		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -143,36 +144,36 @@ func (c *cluster) load(ctx context.Context, w work, clients []*client, length ti
 			}
 		})
 	}
-	rest(ctx, warmup)
+	sleepContext(ctx, warmup)
 	before, _ := c.usage()
-	began := time.Now()
+	start := time.Now()
 	counting.Store(true)
-	rest(ctx, length)
+	sleepContext(ctx, length)
 	counting.Store(false)
-	took := time.Since(began)
+	took := time.Since(start)
 	after, _ := c.usage()
 	cancel()
 	wg.Wait()
-	all := slices.Concat(samples...)
-	if len(all) == 0 {
-		return figures{}, errors.New("nothing succeeded")
+	latencies := slices.Concat(samples...)
+	if len(latencies) == 0 {
+		return measurement{}, errors.New("nothing succeeded")
 	}
-	slices.Sort(all)
-	n := len(all)
-	return figures{PerSecond: float64(n) / took.Seconds(), P50: millis(all[n/2]), P99: millis(all[n*99/100]),
+	slices.Sort(latencies)
+	n := len(latencies)
+	return measurement{PerSecond: float64(n) / took.Seconds(), P50: millis(latencies[n/2]), P99: millis(latencies[n*99/100]),
 		CPU: float64((after - before).Microseconds()) / float64(n)}, nil
 }
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-func rest(ctx context.Context, d time.Duration) {
+func sleepContext(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	}
 }
 
-func each(clients []*client, do func(*client) error) error {
+func forEachClient(clients []*client, do func(*client) error) error {
 	errs := make([]error, len(clients))
 	var wg sync.WaitGroup
 	for i, c := range clients {

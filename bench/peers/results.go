@@ -14,37 +14,37 @@ import (
 	"time"
 )
 
-// row is one line of RESULTS.md.
-type row struct {
+// resultRow describes one row of the comparison table in RESULTS.md.
+type resultRow struct {
 	title   string
 	work    string
 	clients int
 	unit    string
-	figure  func(figures) float64
-	more    bool    // more is better
-	target  float64 // of sidelock / etcd; see the issue tracker's page on speed
+	figure  func(measurement) float64
+	more    bool    // higher is better
+	target  float64 // ratio sidelock/etcd; see the issue tracker's page on speed
 }
 
-var rows = []row{
+var resultRows = []resultRow{
 	{"Raft leader killed: median time until the next acquire", "failover", 0, "ms",
-		func(f figures) float64 { return f.Median }, false, 0.05},
-	{"the same, at worst", "failover", 0, "ms", func(f figures) float64 { return f.Worst }, false, 0.2},
-	{"acquire, 1 client, p50", "acquire", 1, "ms", func(f figures) float64 { return f.P50 }, false, 0.6},
-	{"acquire and release, 64 clients", "acquire", 64, "/s", func(f figures) float64 { return f.PerSecond }, true, 2.5},
-	{"acquire and release, 256 clients", "acquire", 256, "/s", func(f figures) float64 { return f.PerSecond }, true, 2},
+		func(f measurement) float64 { return f.Median }, false, 0.05},
+	{"the same, at worst", "failover", 0, "ms", func(f measurement) float64 { return f.Worst }, false, 0.2},
+	{"acquire, 1 client, p50", "acquire", 1, "ms", func(f measurement) float64 { return f.P50 }, false, 0.6},
+	{"acquire and release, 64 clients", "acquire", 64, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2.5},
+	{"acquire and release, 256 clients", "acquire", 256, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2},
 	{"processor time of the nodes for one of them, 64 clients", "acquire", 64, "µs",
-		func(f figures) float64 { return f.CPU }, false, 0.3},
-	{"renewals, 64 clients, 10,000 leases", "renew", 64, "/s", func(f figures) float64 { return f.PerSecond }, true, 1.5},
-	{"hand-overs of one lock, 50 clients", "handover", 50, "/s", func(f figures) float64 { return f.PerSecond }, true, 2},
-	{"linearizable reads, 64 clients", "read", 64, "/s", func(f figures) float64 { return f.PerSecond }, true, 2},
+		func(f measurement) float64 { return f.CPU }, false, 0.3},
+	{"renewals, 64 clients, 10,000 leases", "renew", 64, "/s", func(f measurement) float64 { return f.PerSecond }, true, 1.5},
+	{"hand-overs of one lock, 50 clients", "handover", 50, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2},
+	{"linearizable reads, 64 clients", "read", 64, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2},
 	{"resident memory for one of 100,000 held locks, on each node", "hold", 64, "bytes",
-		func(f figures) float64 { return f.Memory }, false, 0.4},
-	{"idle: processor time of a node", "idle", 0, "µs/s", func(f figures) float64 { return f.CPU / nodes }, false, 0.3},
-	{"idle: resident memory of a node", "idle", 0, "MiB", func(f figures) float64 { return f.Memory / (1 << 20) }, false,
+		func(f measurement) float64 { return f.Memory }, false, 0.4},
+	{"idle: processor time of a node", "idle", 0, "µs/s", func(f measurement) float64 { return f.CPU / nodes }, false, 0.3},
+	{"idle: resident memory of a node", "idle", 0, "MiB", func(f measurement) float64 { return f.Memory / (1 << 20) }, false,
 		0.65},
 }
 
-// writeResults measures sidelock and etcd in turn for each kind of work.
+// writeResults runs each workload against sidelock and then etcd, and updates the comparison table in RESULTS.md.
 func writeResults(ctx context.Context, length time.Duration) error {
 	bench, err := buildBench()
 	if err != nil {
@@ -55,16 +55,16 @@ func writeResults(ctx context.Context, length time.Duration) error {
 		work    string
 		clients int
 	}
-	found := map[key][2]figures{}
+	found := map[key][2]measurement{}
 	var table strings.Builder
-	for _, r := range rows {
+	for _, r := range resultRows {
 		k := key{r.work, r.clients}
 		if _, ok := found[k]; !ok {
 			ours, err := measureSidelock(ctx, bench, r, length)
 			if err != nil {
 				return fmt.Errorf("sidelock, %s: %w", r.work, err)
 			}
-			c, err := start()
+			c, err := startEtcd()
 			if err != nil {
 				return err
 			}
@@ -73,19 +73,19 @@ func writeResults(ctx context.Context, length time.Duration) error {
 			if err != nil {
 				return fmt.Errorf("etcd, %s: %w", r.work, err)
 			}
-			found[k] = [2]figures{ours, theirs}
+			found[k] = [2]measurement{ours, theirs}
 		}
 		ours, theirs := r.figure(found[k][0]), r.figure(found[k][1])
 		sign := "≤"
 		if r.more {
 			sign = "≥"
 		}
-		line := fmt.Sprintf("| %s | %s %s | %s %s | %s | %s %v |\n", r.title, short(ours), r.unit, short(theirs), r.unit,
-			short(ours/theirs), sign, r.target)
+		line := fmt.Sprintf("| %s | %s %s | %s %s | %s | %s %v |\n", r.title, formatNumber(ours), r.unit, formatNumber(theirs), r.unit,
+			formatNumber(ours/theirs), sign, r.target)
 		fmt.Print(line)
 		table.WriteString(line)
 	}
-	return replacePart("Beside etcd", fmt.Sprintf(`sidelock and etcd %s, measured in turn (%s):
+	return replaceSection("Beside etcd", fmt.Sprintf(`sidelock and etcd %s, measured in turn (%s):
 
     cd bench/peers && go run . -results
 
@@ -94,8 +94,8 @@ func writeResults(ctx context.Context, length time.Duration) error {
 %s`, etcdVersion(), dateAndCommit(), table.String()))
 }
 
-// replacePart replaces the text under a heading of RESULTS.md.
-func replacePart(heading, text string) error {
+// replaceSection replaces the text under a heading of RESULTS.md.
+func replaceSection(heading, text string) error {
 	const path = "../RESULTS.md"
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -112,7 +112,7 @@ func replacePart(heading, text string) error {
 	return os.WriteFile(path, []byte(before+"## "+heading+"\n\n"+text+next), 0o644)
 }
 
-// buildBench builds the bench of the parent directory and returns where it is.
+// buildBench builds the benchmark in the parent directory and returns the path of the binary.
 func buildBench() (string, error) {
 	bench := filepath.Join(os.TempDir(), "sidelock-bench-"+strconv.Itoa(os.Getpid()))
 	build := exec.Command("go", "build", "-o", bench, "./bench")
@@ -123,11 +123,11 @@ func buildBench() (string, error) {
 	return bench, nil
 }
 
-// measureSidelock runs the bench of the parent directory.
-func measureSidelock(ctx context.Context, bench string, r row, length time.Duration) (figures, error) {
+// measureSidelock runs the workload of r with the benchmark binary bench.
+func measureSidelock(ctx context.Context, bench string, r resultRow, length time.Duration) (measurement, error) {
 	switch r.work {
 	case "failover":
-		return runBench(ctx, bench, "-failover", strconv.Itoa(kills), "-nodes", strconv.Itoa(nodes), "-clients", "0")
+		return runBench(ctx, bench, "-failover", strconv.Itoa(failoverTrials), "-nodes", strconv.Itoa(nodes), "-clients", "0")
 	case "hold":
 		return runBench(ctx, bench, "-work", r.work, "-clients", strconv.Itoa(r.clients), "-leases", strconv.Itoa(heldLocks))
 	}
@@ -135,7 +135,7 @@ func measureSidelock(ctx context.Context, bench string, r row, length time.Durat
 		warmup.String())
 }
 
-func runBench(ctx context.Context, bench string, args ...string) (f figures, err error) {
+func runBench(ctx context.Context, bench string, args ...string) (f measurement, err error) {
 	cmd := exec.CommandContext(ctx, bench, append(args, "-json")...)
 	cmd.Dir = "../.."
 	cmd.Stderr = os.Stderr
@@ -149,8 +149,8 @@ func runBench(ctx context.Context, bench string, args ...string) (f figures, err
 	return f, nil
 }
 
-// short writes a number with three digits that count.
-func short(f float64) string {
+// formatNumber formats f with about three significant digits.
+func formatNumber(f float64) string {
 	switch {
 	case f >= 100:
 		return strconv.FormatFloat(f, 'f', 0, 64)
@@ -160,7 +160,7 @@ func short(f float64) string {
 	return strconv.FormatFloat(f, 'f', 2, 64)
 }
 
-// dateAndCommit says when a table was measured, and what: "2026-12-23, commit a693bd91".
+// dateAndCommit returns the current date and commit, such as "2026-12-23, commit a693bd91".
 func dateAndCommit() string {
 	commit, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
 	if err != nil {

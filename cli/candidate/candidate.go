@@ -1,6 +1,8 @@
-// Package candidate takes part in elections for `sidelock kubernetes-elector`, which tells other
-// programs who leads. They rely on the answer until they ask again.
-// It is not for other modules: any release may change it.
+// Package candidate implements the election logic of `sidelock kubernetes-elector`. Applications poll the elector for
+// the leader's name and rely on the response until their next poll, so a leader is reported only if its leadership is
+// certain to last that long.
+//
+// The package is not intended for use by other modules, and any release may change it.
 package candidate
 
 import (
@@ -16,78 +18,78 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// Options are the options of a candidate. All fields are required.
+// Options configures a Candidate. All fields are required.
 type Options struct {
 	Election string
-	// Value is what [Candidate.Leader] returns at all candidates while this one leads. Each
-	// candidate needs a different one, of 1 to 1024 bytes.
+	// Value is what [Candidate.Leader] returns on every candidate while this one leads. It must be unique among the
+	// candidates and 1 to 1024 bytes long.
 	Value  string
 	Owner  string
 	TTL    time.Duration
-	Clock  func() time.Duration // continues while the machine is suspended
-	Report func(error)          // gets each failure that the client does not report itself
+	Clock  func() time.Duration // must keep advancing while the machine is suspended
+	Report func(error)          // called for each failure that the client does not report itself
 }
 
-// Candidate takes part in an election until [Candidate.Release]. If it loses the lead, it campaigns
+// A Candidate campaigns in an election until [Candidate.Release] is called. If it loses leadership, it campaigns
 // again.
 //
-// It renews its lease itself, without a hold. If the program crashes or hangs, another candidate
-// leads only after the TTL. Earlier answers about this leader therefore stay valid.
+// It renews its lease itself instead of using a hold. If the program crashes or hangs, another candidate takes over
+// only after the TTL, so earlier responses that named this leader remain valid.
 //
-// Its methods may be called concurrently.
+// Its methods are safe for concurrent use.
 type Candidate struct {
 	Options
-	c *client.Client
+	client *client.Client
 
-	// run alone changes the next three fields.
+	// The next three fields are modified only by run.
 	lease     string
-	entered   bool // the group knows the lease
-	published bool // the group knows the value
+	enrolled  bool // the cluster knows the lease
+	published bool // the cluster knows the value
 
-	until atomic.Int64 // safe deadline of the lead, by Clock; 0: it does not lead
+	deadline atomic.Int64 // safe deadline of the leadership, by Clock; 0 if not leading
 
 	releasing atomic.Bool
-	stop      context.CancelFunc // ends run
-	stopped   chan struct{}      // closed when run has ended
+	stop      context.CancelFunc // stops run
+	stopped   chan struct{}      // closed when run returns
 }
 
 const (
-	answerWithin   = 10 * time.Second
-	standbyWait    = 30 * time.Second
-	renewalsPerTTL = 4 // so that in normal operation at least three quarters of the TTL are left
-	shortestPause  = 50 * time.Millisecond
-	longestPause   = 2 * time.Second
-	driftOneIn     = 500 // the greatest drift of two monotonic clocks, which are accurate to 0.1 %
+	requestTimeout     = 10 * time.Second
+	standbyWaitTimeout = 30 * time.Second
+	renewalsPerTTL     = 4 // normally leaves at least three quarters of the TTL
+	minBackoff         = 50 * time.Millisecond
+	maxBackoff         = 2 * time.Second
+	clockDriftDivisor  = 500 // two monotonic clocks, each accurate to 0.1%, drift by at most 1/500
 )
 
-// Stand enters an election in the background, and retries through all outages. Do not use
-// [client.Client.Campaign] in the same election: it releases the lead without notice.
-func Stand(c *client.Client, o Options) *Candidate {
-	x := &Candidate{Options: o, c: c, lease: rand.Text(), stopped: make(chan struct{})}
+// Campaign joins an election in the background and retries through any outage. Do not use [client.Client.Campaign] in
+// the same election, because it gives up leadership without notice.
+func Campaign(c *client.Client, o Options) *Candidate {
+	x := &Candidate{Options: o, client: c, lease: rand.Text(), stopped: make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	x.stop = cancel
 	go x.run(ctx)
 	return x
 }
 
-// run renews the lease until ctx ends, and enters the election again when the lease has ended.
+// run renews the lease until ctx is done. If the lease is lost, it rejoins the election with a new one.
 func (x *Candidate) run(ctx context.Context) {
 	defer close(x.stopped)
 	for ctx.Err() == nil {
-		sent, next := x.Clock(), shortestPause // a standby waits at the sidecar, unless that shuts down
+		sent, next := x.Clock(), minBackoff // a standby long-polls, unless the sidecar is shutting down
 		switch err := x.renew(ctx, sent); {
 		case err == nil:
-			if x.published && x.until.Load() != 0 {
+			if x.published && x.deadline.Load() != 0 {
 				next = x.TTL / renewalsPerTTL
 			}
 			next -= x.Clock() - sent
 		case errors.Is(err, client.ErrLost):
-			x.until.Store(0)
-			x.lease, x.entered, x.published = rand.Text(), false, false
+			x.deadline.Store(0)
+			x.lease, x.enrolled, x.published = rand.Text(), false, false
 		case ctx.Err() == nil:
 			x.Report(err)
-			if next = longestPause; x.left() > 0 {
-				next = max(shortestPause, min(longestPause, x.left()/4))
+			if next = maxBackoff; x.timeLeft() > 0 {
+				next = max(minBackoff, min(maxBackoff, x.timeLeft()/4))
 			}
 		}
 		select {
@@ -97,94 +99,95 @@ func (x *Candidate) run(ctx context.Context) {
 	}
 }
 
-// renew enters the election, publishes the value, or renews the lease. For a standby it then waits
-// at the sidecar until the candidate leads. sent is the time of the call.
+// renew performs the next step: it joins the election, publishes the value, or renews the lease. For a standby, the
+// renewal blocks at the sidecar while it waits for leadership. sent is the Clock reading at the time of the call.
 //
-// The value is published only after the answer to the first request. If the program ends before
-// that answer, the sidecar gives up the lead at once, and nobody may have relied on it.
+// The value is published only after the response to the first request has arrived. If the program exits before that
+// response, the sidecar gives up leadership immediately, so no application may have relied on it yet.
 func (x *Candidate) renew(ctx context.Context, sent time.Duration) error {
-	method, parameters, within := http.MethodPut, url.Values{}, min(answerWithin, x.TTL/renewalsPerTTL)
+	method, params, timeout := http.MethodPut, url.Values{}, min(requestTimeout, x.TTL/renewalsPerTTL)
 	switch {
-	case !x.entered:
-		method, within = http.MethodPost, answerWithin
-		parameters = url.Values{"ttl": {x.TTL.String()}, "owner": {x.Owner}}
+	case !x.enrolled:
+		method, timeout = http.MethodPost, requestTimeout
+		params = url.Values{"ttl": {x.TTL.String()}, "owner": {x.Owner}}
 	case !x.published:
-		parameters.Set("value", x.Value)
-		// Release waits for this request. Otherwise the group could publish the value after Release
-		// has withdrawn it.
+		params.Set("value", x.Value)
+		// Release must wait for this request. Otherwise the cluster could publish the value after Release has
+		// withdrawn it.
 		ctx = context.WithoutCancel(ctx)
-	case x.until.Load() == 0:
-		parameters.Set("wait", standbyWait.String())
-		within = answerWithin + standbyWait
+	case x.deadline.Load() == 0:
+		params.Set("wait", standbyWaitTimeout.String())
+		timeout = requestTimeout + standbyWaitTimeout
 	}
-	var a api.Candidacy
-	if err := x.call(ctx, method, parameters, within, &a); err != nil {
+	var resp api.Candidacy
+	if err := x.request(ctx, method, params, timeout, &resp); err != nil {
 		return err
 	}
-	x.published = x.entered // only the first request has no value
-	x.entered = true
-	if a.State == "leading" {
-		x.until.Store(int64(sent + a.ValidFor.Duration()))
+	x.published = x.enrolled // only the first request omits the value
+	x.enrolled = true
+	if resp.State == "leading" {
+		x.deadline.Store(int64(sent + resp.ValidFor.Duration()))
 	} else {
-		x.until.Store(0)
+		x.deadline.Store(0)
 	}
 	return nil
 }
 
-var errNoAnswer = errors.New("the sidecar does not answer in time")
+var errRequestTimeout = errors.New("the sidecar does not answer in time")
 
-// call makes a call with the lease.
-func (x *Candidate) call(ctx context.Context, method string, parameters url.Values, within time.Duration,
-	answer any) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, within, errNoAnswer)
+// request sends a request for the election with the candidate's lease.
+func (x *Candidate) request(ctx context.Context, method string, params url.Values, timeout time.Duration,
+	resp any) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errRequestTimeout)
 	defer cancel()
-	parameters.Set("lease", x.lease)
-	return x.c.Call(ctx, method, "/v1/elections/"+x.Election, parameters, answer)
+	params.Set("lease", x.lease)
+	return x.client.Call(ctx, method, "/v1/elections/"+x.Election, params, resp)
 }
 
-// left returns the time until the safe deadline of the lead; 0 if the candidate does not lead.
-func (x *Candidate) left() time.Duration {
-	until := x.until.Load()
-	if until == 0 {
+// timeLeft returns the time until the safe deadline of the leadership, or 0 if the candidate is not the leader.
+func (x *Candidate) timeLeft() time.Duration {
+	deadline := x.deadline.Load()
+	if deadline == 0 {
 		return 0
 	}
-	return max(0, time.Duration(until)-x.Clock())
+	return max(0, time.Duration(deadline)-x.Clock())
 }
 
-// Leader returns the value of the candidate that leads, if the lead lasts for longer than lasting
-// from the start of the call. It returns "" if there is no leader, or if that is uncertain: without
-// a sidecar, without a majority, and after [Candidate.Release].
+// Leader returns the leader's value, provided that its leadership is certain to last longer than validity from the
+// start of the call. It returns "" if there is no leader or the leader is uncertain, as it is without a sidecar,
+// without quorum, and after [Candidate.Release].
 //
-// If another candidate leads, Leader asks the sidecar, and ctx limits the time for that. In normal
-// operation the lead is certain for up to three quarters of the TTL, less the time that a renewal
-// takes. Choose a TTL of at least twice lasting.
-func (x *Candidate) Leader(ctx context.Context, lasting time.Duration) string {
+// If this candidate is not the leader, Leader queries the sidecar, and ctx bounds that request. In normal operation,
+// leadership is certain for up to three quarters of the TTL, minus the renewal latency. Choose a TTL of at least
+// twice validity.
+func (x *Candidate) Leader(ctx context.Context, validity time.Duration) string {
 	if x.releasing.Load() {
 		return ""
 	}
-	switch left := x.left(); {
-	case left > lasting:
+	switch left := x.timeLeft(); {
+	case left > validity:
 		return x.Value
-	case left > 0: // nobody else leads
+	case left > 0: // no other candidate can be the leader
 		return ""
 	}
 	sent := x.Clock()
-	e, err := x.c.GetElection(ctx, x.Election)
+	e, err := x.client.GetElection(ctx, x.Election)
 	if err != nil || e.Leader == nil || e.Leader.Ended != "" {
 		return ""
 	}
-	left := e.Leader.ExpiresIn - e.Leader.ExpiresIn/driftOneIn - (x.Clock() - sent)
-	if e.Value == x.Value || left <= lasting { // an earlier run of this program may have its value
+	left := e.Leader.ExpiresIn - e.Leader.ExpiresIn/clockDriftDivisor - (x.Clock() - sent)
+	if e.Value == x.Value || left <= validity { // a previous run of this program may have published the same value
 		return ""
 	}
 	return e.Value
 }
 
-// Release ends the candidacy. [Candidate.Leader] returns "" from the start of the call. Release
-// first withdraws the value, so that other candidates do not return it either. If this candidate
-// leads, Release then waits for notice before it gives up the lead. If notice is the lasting that
-// was passed to Leader, all earlier answers stay valid. ctx limits the call. After an error the
-// lead ends with the TTL.
+// Release withdraws from the election. [Candidate.Leader] returns "" from the start of the call. Release first clears
+// the published value, so that other candidates stop returning it too. If this candidate is the leader, Release then
+// waits for the notice period before it gives up leadership. All earlier results of Leader remain valid if notice
+// equals the validity that was passed to it.
+//
+// ctx bounds the call. If Release fails, the leadership expires with the TTL.
 func (x *Candidate) Release(ctx context.Context, notice time.Duration) error {
 	x.releasing.Store(true)
 	x.stop()
@@ -193,19 +196,19 @@ func (x *Candidate) Release(ctx context.Context, notice time.Duration) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	// The group says whether this candidate leads. An earlier answer that said so may have been
-	// lost.
-	var a api.Candidacy
-	err := x.call(ctx, http.MethodPut, url.Values{"value": {""}}, answerWithin, &a)
+	// Ask the cluster whether this candidate is the leader, because an earlier response that granted leadership may
+	// have been lost.
+	var resp api.Candidacy
+	err := x.request(ctx, http.MethodPut, url.Values{"value": {""}}, requestTimeout, &resp)
 	if err == nil {
-		if a.State == "leading" {
+		if resp.State == "leading" {
 			select {
 			case <-time.After(notice):
 			case <-ctx.Done():
 			}
 		}
-		x.until.Store(0) // for calls of Leader that began before this call
-		err = x.call(ctx, http.MethodDelete, url.Values{}, answerWithin, new(api.Released))
+		x.deadline.Store(0) // for calls to Leader that are already in progress
+		err = x.request(ctx, http.MethodDelete, url.Values{}, requestTimeout, new(api.Released))
 	}
 	if errors.Is(err, client.ErrLost) {
 		return nil // there is nothing to release

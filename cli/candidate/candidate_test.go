@@ -14,145 +14,147 @@ import (
 )
 
 const (
-	enter   = "POST /v1/elections/boss"
-	renewal = "PUT /v1/elections/boss"
-	read    = "GET /v1/elections/boss"
-	release = "DELETE /v1/elections/boss"
-	ttl     = 10 * time.Second
-	poll    = ttl / 2
+	campaignRoute = "POST /v1/elections/boss"
+	renewRoute    = "PUT /v1/elections/boss"
+	getRoute      = "GET /v1/elections/boss"
+	releaseRoute  = "DELETE /v1/elections/boss"
+	ttl           = 10 * time.Second
+	pollInterval  = ttl / 2
 )
 
 var background = context.Background()
 
-// clock is the clock of a candidate.
-type clock struct {
-	began time.Time
-	ahead atomic.Int64 // the time for which the machine was suspended
+// fakeClock is a candidate's clock that can simulate a suspended machine.
+type fakeClock struct {
+	start     time.Time
+	suspended atomic.Int64 // time spent suspended
 }
 
-func (c *clock) now() time.Duration { return time.Since(c.began) + time.Duration(c.ahead.Load()) }
-
-// standing returns a candidate with the value "me".
-func standing(s *fakesidecar.Sidecar, c *clock) *Candidate {
-	c.began = time.Now()
-	return Stand(s.Client(), Options{Election: "boss", Value: "me", Owner: "me", TTL: ttl, Clock: c.now, Report: func(error) {}})
+func (c *fakeClock) now() time.Duration {
+	return time.Since(c.start) + time.Duration(c.suspended.Load())
 }
 
-// answer is the answer to a request that enters an election or renews.
-func answer(c *fakesidecar.Call, state string) {
+// startCandidate starts a candidate with the value "me".
+func startCandidate(s *fakesidecar.Sidecar, c *fakeClock) *Candidate {
+	c.start = time.Now()
+	return Campaign(s.Client(), Options{Election: "boss", Value: "me", Owner: "me", TTL: ttl, Clock: c.now, Report: func(error) {}})
+}
+
+// respond responds to a campaign or renewal request with the given state.
+func respond(c *fakesidecar.Call, state string) {
 	c.Answer(200, fmt.Sprintf(`{"name":"boss","state":%q,"ttl_ms":10000,"valid_for_ms":10000}`, state))
 }
 
-// enters answers the first two requests of a candidate.
-func enters(t *testing.T, s *fakesidecar.Sidecar, state string) {
+// completeEnrollment responds to a candidate's first two requests, which join the election and publish the value.
+func completeEnrollment(t *testing.T, s *fakesidecar.Sidecar, state string) {
 	t.Helper()
-	post := s.Next(enter)
+	post := s.Next(campaignRoute)
 	if post.Values.Has("value") {
 		t.Errorf("it publishes its value before it has an answer: %v", post.Values)
 	}
-	answer(post, state)
-	put := s.Next(renewal)
+	respond(post, state)
+	put := s.Next(renewRoute)
 	if put.Values.Get("value") != "me" {
 		t.Errorf("it does not publish its value: %v", put.Values)
 	}
-	answer(put, state)
+	respond(put, state)
 }
 
 func wantLeader(t *testing.T, x *Candidate, want string) {
 	t.Helper()
-	if got := x.Leader(background, poll); got != want {
+	if got := x.Leader(background, pollInterval); got != want {
 		t.Errorf("the leader is %q, want %q", got, want)
 	}
 }
 
-// leave ends a candidacy that a test is done with. The sidecar answers nothing.
-func leave(x *Candidate) {
+// abandon stops a candidate at the end of a test without waiting for the sidecar.
+func abandon(x *Candidate) {
 	ctx, cancel := context.WithCancel(background)
 	cancel()
 	_ = x.Release(ctx, 0)
 }
 
-func TestCandidate_SlowRenewals_LeadsAllTheTime(t *testing.T) {
+func TestCandidate_SlowRenewals_LeadsContinuously(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		enters(t, s, "leading")
+		x := startCandidate(s, &fakeClock{})
+		completeEnrollment(t, s, "leading")
 		for range 100 {
-			put := s.Next(renewal)
+			put := s.Next(renewRoute)
 			for range 23 { // a renewal takes 2.3 s
 				wantLeader(t, x, "me")
 				time.Sleep(100 * time.Millisecond)
 			}
-			answer(put, "leading")
+			respond(put, "leading")
 		}
-		leave(x)
+		abandon(x)
 	})
 }
 
-func TestCandidate_SidecarGone_NamesItselfWhileCertain(t *testing.T) {
+func TestCandidate_SidecarDown_ReportsSelfWhileCertain(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		enters(t, s, "leading")
+		x := startCandidate(s, &fakeClock{})
+		completeEnrollment(t, s, "leading")
 		s.Down.Store(true)
-		time.Sleep(ttl - poll - time.Millisecond)
+		time.Sleep(ttl - pollInterval - time.Millisecond)
 		wantLeader(t, x, "me")
 		time.Sleep(time.Millisecond)
 		wantLeader(t, x, "")
 		time.Sleep(ttl)
 		ctx, cancel := context.WithTimeout(background, time.Second)
 		defer cancel()
-		if got := x.Leader(ctx, poll); got != "" {
+		if got := x.Leader(ctx, pollInterval); got != "" {
 			t.Errorf("without a sidecar the leader is %q", got)
 		}
-		leave(x)
+		abandon(x)
 	})
 }
 
-func TestCandidate_Suspended_NamesNobodyOnWakeup(t *testing.T) {
+func TestCandidate_Suspended_ReportsNoLeaderOnResume(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		c := &clock{}
-		x := standing(s, c)
-		enters(t, s, "leading")
+		c := &fakeClock{}
+		x := startCandidate(s, c)
+		completeEnrollment(t, s, "leading")
 		wantLeader(t, x, "me")
-		c.ahead.Store(int64(poll))
+		c.suspended.Store(int64(pollInterval))
 		wantLeader(t, x, "")
-		leave(x)
+		abandon(x)
 	})
 }
 
 func TestCandidate_LateGrant_CountsFromRequest(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		enters(t, s, "standby")
-		put := s.Next(renewal)
+		x := startCandidate(s, &fakeClock{})
+		completeEnrollment(t, s, "standby")
+		put := s.Next(renewRoute)
 		if put.Values.Get("wait") == "" {
 			t.Error("a standby does not wait for the lead")
 		}
-		time.Sleep(poll)
-		answer(put, "leading")
-		put = s.Next(renewal)
+		time.Sleep(pollInterval)
+		respond(put, "leading")
+		put = s.Next(renewRoute)
 		wantLeader(t, x, "")
-		answer(put, "leading")
+		respond(put, "leading")
 		wantLeader(t, x, "me")
-		leave(x)
+		abandon(x)
 	})
 }
 
-func TestCandidate_LeaseEnded_StandsAgain(t *testing.T) {
+func TestCandidate_LeaseLost_CampaignsAgain(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		enters(t, s, "leading")
-		put := s.Next(renewal)
+		x := startCandidate(s, &fakeClock{})
+		completeEnrollment(t, s, "leading")
+		put := s.Next(renewRoute)
 		put.Refuse(410, "lease_ended", `"reason":"forced"`)
-		post := s.Next(enter)
-		if post.Lease == put.Lease || x.left() != 0 {
-			t.Errorf("lease %q after %q, leads for %s", post.Lease, put.Lease, x.left())
+		post := s.Next(campaignRoute)
+		if post.Lease == put.Lease || x.timeLeft() != 0 {
+			t.Errorf("lease %q after %q, leads for %s", post.Lease, put.Lease, x.timeLeft())
 		}
-		leave(x)
+		abandon(x)
 	})
 }
 
-func TestCandidate_OtherLeads_NamedWhileCertain(t *testing.T) {
-	enough := poll + 11*time.Millisecond // 0.2 % for the rates of the clocks
+func TestCandidate_OtherLeader_ReportedWhileCertain(t *testing.T) {
+	enough := pollInterval + 11*time.Millisecond // allows 0.2% for clock drift
 	for name, tc := range map[string]struct {
 		value     string
 		expiresIn time.Duration
@@ -169,12 +171,12 @@ func TestCandidate_OtherLeads_NamedWhileCertain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-				x := standing(s, &clock{})
-				enters(t, s, "standby")
-				s.Next(renewal)
+				x := startCandidate(s, &fakeClock{})
+				completeEnrollment(t, s, "standby")
+				s.Next(renewRoute)
 				got := make(chan string, 1)
-				go func() { got <- x.Leader(background, poll) }()
-				get := s.Next(read)
+				go func() { got <- x.Leader(background, pollInterval) }()
+				get := s.Next(getRoute)
 				time.Sleep(tc.takes)
 				get.Answer(200, fmt.Sprintf(
 					`{"name":"boss","leader":{"owner":"x","value":%q,"token":7,"expires_in_ms":%d%s},"index":1}`, tc.value,
@@ -182,38 +184,38 @@ func TestCandidate_OtherLeads_NamedWhileCertain(t *testing.T) {
 				if leader := <-got; leader != tc.want {
 					t.Errorf("the leader is %q, want %q", leader, tc.want)
 				}
-				leave(x)
+				abandon(x)
 			})
 		})
 	}
 }
 
-// releasing begins to release a candidate, and returns the request that withdraws its value.
-func releasing(t *testing.T, s *fakesidecar.Sidecar, x *Candidate) (put *fakesidecar.Call, done <-chan error) {
+// startRelease calls Release in the background and returns the request that withdraws the value.
+func startRelease(t *testing.T, s *fakesidecar.Sidecar, x *Candidate) (put *fakesidecar.Call, done <-chan error) {
 	t.Helper()
 	released := make(chan error, 1)
-	go func() { released <- x.Release(background, poll) }()
-	put = s.Next(renewal)
+	go func() { released <- x.Release(background, pollInterval) }()
+	put = s.Next(renewRoute)
 	if value, given := put.Values["value"]; !given || value[0] != "" {
 		t.Errorf("the value is not withdrawn: %v", put.Values)
 	}
 	return put, released
 }
 
-func TestCandidate_Release_KeepsWhatWasSaid(t *testing.T) {
-	for _, state := range []string{"leading", "standby"} { // a standby may have been elected as it was released
+func TestCandidate_Release_WaitsForNoticePeriod(t *testing.T) {
+	for _, state := range []string{"leading", "standby"} { // a standby may be elected just as it is released
 		fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-			x := standing(s, &clock{})
-			enters(t, s, state)
+			x := startCandidate(s, &fakeClock{})
+			completeEnrollment(t, s, state)
 			if state == "standby" {
-				s.Next(renewal)
+				s.Next(renewRoute)
 			}
-			put, done := releasing(t, s, x)
+			put, done := startRelease(t, s, x)
 			wantLeader(t, x, "")
-			answer(put, "leading")
+			respond(put, "leading")
 			began := time.Now()
-			del := s.Next(release)
-			if took := time.Since(began); took != poll {
+			del := s.Next(releaseRoute)
+			if took := time.Since(began); took != pollInterval {
 				t.Errorf("%s: it gave up the lead after %s", state, took)
 			}
 			del.Released()
@@ -224,73 +226,73 @@ func TestCandidate_Release_KeepsWhatWasSaid(t *testing.T) {
 	}
 }
 
-func TestCandidate_StandbyReleased_AtOnce(t *testing.T) {
+func TestCandidate_StandbyRelease_IsImmediate(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		enters(t, s, "standby")
-		s.Next(renewal)
+		x := startCandidate(s, &fakeClock{})
+		completeEnrollment(t, s, "standby")
+		s.Next(renewRoute)
 		began := time.Now()
-		put, _ := releasing(t, s, x)
-		answer(put, "standby")
-		s.Next(release).Released()
+		put, _ := startRelease(t, s, x)
+		respond(put, "standby")
+		s.Next(releaseRoute).Released()
 		if took := time.Since(began); took != 0 {
 			t.Errorf("left the queue after %s", took)
 		}
 	})
 }
 
-func TestCandidate_StandbyAnsweredAtOnce_Pauses(t *testing.T) {
+func TestCandidate_LongPollReturnsEarly_BacksOff(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		enters(t, s, "standby")
+		x := startCandidate(s, &fakeClock{})
+		completeEnrollment(t, s, "standby")
 		began := time.Now()
-		for range 20 { // as a sidecar does that is about to stop
-			answer(s.Next(renewal), "standby")
+		for range 20 { // a sidecar that is shutting down responds immediately
+			respond(s.Next(renewRoute), "standby")
 		}
-		if took := time.Since(began); took < 19*shortestPause {
+		if took := time.Since(began); took < 19*minBackoff {
 			t.Errorf("20 requests within %s", took)
 		}
-		leave(x)
+		abandon(x)
 	})
 }
 
-// Otherwise the group could publish the value after it has been withdrawn.
+// Without the wait, the cluster could publish the value after it has been withdrawn.
 func TestCandidate_ReleasedWhilePublishing_Waits(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		answer(s.Next(enter), "leading")
-		put := s.Next(renewal)
-		go func() { _ = x.Release(background, poll) }()
+		x := startCandidate(s, &fakeClock{})
+		respond(s.Next(campaignRoute), "leading")
+		put := s.Next(renewRoute)
+		go func() { _ = x.Release(background, pollInterval) }()
 		s.Quiet()
-		answer(put, "leading")
-		if put = s.Next(renewal); put.Values.Get("value") != "" {
+		respond(put, "leading")
+		if put = s.Next(renewRoute); put.Values.Get("value") != "" {
 			t.Errorf("asked with %v", put.Values)
 		}
-		answer(put, "leading")
-		s.Next(release).Released()
+		respond(put, "leading")
+		s.Next(releaseRoute).Released()
 	})
 }
 
-func TestCandidate_Refused_IsReported(t *testing.T) {
+func TestCandidate_Rejected_ReportsError(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		reported := make(chan error, 1)
-		c := &clock{began: time.Now()}
-		x := Stand(s.Client(), Options{Election: "boss", Value: "me", TTL: ttl, Clock: c.now, Report: func(err error) { reported <- err }})
-		s.Next(enter).Refuse(403, "forbidden")
+		c := &fakeClock{start: time.Now()}
+		x := Campaign(s.Client(), Options{Election: "boss", Value: "me", TTL: ttl, Clock: c.now, Report: func(err error) { reported <- err }})
+		s.Next(campaignRoute).Refuse(403, "forbidden")
 		if err := <-reported; !errors.Is(err, client.ErrForbidden) {
 			t.Errorf("reported %v", err)
 		}
-		leave(x)
+		abandon(x)
 	})
 }
 
 func TestCandidate_ReleasedWithoutSidecar_ReturnsInTime(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		x := standing(s, &clock{})
-		enters(t, s, "leading")
+		x := startCandidate(s, &fakeClock{})
+		completeEnrollment(t, s, "leading")
 		s.Down.Store(true)
 		began := time.Now()
-		if err := x.Release(background, poll); err == nil || time.Since(began) > ttl {
+		if err := x.Release(background, pollInterval); err == nil || time.Since(began) > ttl {
 			t.Errorf("it returned %v after %s", err, time.Since(began))
 		}
 		synctest.Wait()

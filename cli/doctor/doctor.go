@@ -1,9 +1,11 @@
-// Package doctor finds problems that keep a sidecar from starting or from reaching its peers:
-// `sidelock doctor`. For the state of a running group see `sidelock status`, `sidelock members` and
-// the metrics. It is not for other modules: any release may change it.
+// Package doctor implements the checks of `sidelock doctor`, which diagnose problems that keep a node from starting
+// or from reaching its peers. For the state of a running cluster, see `sidelock status`, `sidelock members` and the
+// metrics.
 //
-// Checks are safe beside a running sidecar. They repair nothing, leave no file, and leave no trace
-// at the peers.
+// The checks are safe to run alongside a running node. They repair nothing, leave no files behind, and leave no state
+// on the peers.
+//
+// The package is not intended for use by other modules, and any release may change it.
 package doctor
 
 import (
@@ -15,20 +17,20 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// Verdict says how bad a finding is.
-type Verdict string
+// Severity indicates how serious a finding is.
+type Severity string
 
-// The verdicts.
+// Severities of a finding.
 const (
-	OK   Verdict = "ok"
-	Warn Verdict = "warn" // the sidecar works, and something needs attention
-	Fail Verdict = "fail" // the sidecar does not work
+	OK   Severity = "ok"
+	Warn Severity = "warn" // the node works, but something needs attention
+	Fail Severity = "fail" // the node does not work
 )
 
-// Check names what was examined.
+// Check identifies what was checked.
 type Check string
 
-// The checks, in the order in which they are made. Package cli makes the first.
+// The checks, in the order in which they run. Package cli performs the first.
 const (
 	Configuration  Check = "configuration"
 	DataDir        Check = "data-dir"
@@ -40,51 +42,51 @@ const (
 	Port           Check = "port"
 	Join           Check = "join"
 	Peer           Check = "peer"
-	Group          Check = "group" // as a peer sees it, in the words of `sidelock status`
+	Cluster        Check = "group" // a peer's view of the cluster, as in `sidelock status`
 )
 
 // Finding is the outcome of one check.
 type Finding struct {
-	Check   Check
-	Subject string // an address or a flag, where a check has several outcomes
-	Verdict Verdict
-	Found   string
-	Do      string // what to do; empty if Found says that, or if all is well
+	Check    Check
+	Subject  string // an address or flag, for checks with several findings
+	Severity Severity
+	Message  string
+	Advice   string // what to do; empty if Message covers it or no action is needed
 }
 
-// examination holds what the checks have learnt so far.
-type examination struct {
+// checker runs the checks and holds the state that they share.
+type checker struct {
 	cfg     config.Serve
-	release string // of this program
-	found   func(Finding)
+	release string // this program's version
+	report  func(Finding)
 
-	data     store.Inspection // of the data directory; InUse means that a sidecar runs
-	sizes    map[string]int   // members of each cluster, by the answers of its sidecars
-	security peer.Security    // nil if the secret or the certificates cannot be used: then no peer is visited
+	data         store.Inspection // the data directory; InUse means that a node is running
+	clusterSizes map[string]int   // member count by cluster ID, as reported by the peers
+	security     peer.Security    // nil if the secret or certificates are unusable; no peer is probed then
 }
 
-// Examine makes all checks of a sound configuration and calls found with each finding, from one
-// goroutine. It returns early when ctx ends.
-func Examine(ctx context.Context, cfg config.Serve, release string, found func(Finding)) {
-	ctx, stop := context.WithCancel(ctx) // peerTrust follows files until then
+// Run runs all checks for cfg, which must be valid, and calls report with each finding from a single goroutine. It
+// returns early if ctx is done.
+func Run(ctx context.Context, cfg config.Serve, release string, report func(Finding)) {
+	ctx, stop := context.WithCancel(ctx) // stops the file watchers that checkPeerTLS starts
 	defer stop()
-	d := &examination{cfg: cfg, release: release, found: found}
-	for _, check := range []func(context.Context){d.dataDir, d.disk, d.openFiles, d.peerTrust, d.apiCertificate, d.apiKeys,
-		d.ports, d.peers} {
+	d := &checker{cfg: cfg, release: release, report: report}
+	for _, check := range []func(context.Context){d.checkDataDir, d.checkDisk, d.checkOpenFiles, d.checkPeerTLS, d.checkAPICertificate, d.checkAPIKeys,
+		d.checkPorts, d.checkPeers} {
 		if ctx.Err() == nil {
 			check(ctx)
 		}
 	}
 }
 
-func (d *examination) ok(c Check, subject, format string, args ...any) {
-	d.found(Finding{Check: c, Subject: subject, Verdict: OK, Found: fmt.Sprintf(format, args...)})
+func (d *checker) ok(c Check, subject, format string, args ...any) {
+	d.report(Finding{Check: c, Subject: subject, Severity: OK, Message: fmt.Sprintf(format, args...)})
 }
 
-func (d *examination) warn(c Check, do, format string, args ...any) {
-	d.found(Finding{Check: c, Verdict: Warn, Found: fmt.Sprintf(format, args...), Do: do})
+func (d *checker) warn(c Check, advice, format string, args ...any) {
+	d.report(Finding{Check: c, Severity: Warn, Message: fmt.Sprintf(format, args...), Advice: advice})
 }
 
-func (d *examination) fail(c Check, subject, do, format string, args ...any) {
-	d.found(Finding{Check: c, Subject: subject, Verdict: Fail, Found: fmt.Sprintf(format, args...), Do: do})
+func (d *checker) fail(c Check, subject, advice, format string, args ...any) {
+	d.report(Finding{Check: c, Subject: subject, Severity: Fail, Message: fmt.Sprintf(format, args...), Advice: advice})
 }

@@ -16,21 +16,22 @@ import (
 )
 
 const (
-	diskLow = 1 << 30 // the log grows by 16 MiB at a time, and a snapshot is written beside the one before
+	lowDiskBytes = 1 << 30 // the log grows in 16 MiB steps, and a new snapshot coexists with the old one
 
-	// fsyncSlow is the time of a synced write above which every acquire is slow. Above 100 ms the
-	// Raft leader may be lost.
-	fsyncSlow   = 10 * time.Millisecond
-	fsyncWrites = 100
-	fsyncWithin = 3 * time.Second // for all writes
+	// slowFsyncThreshold is the fsync latency above which every acquire is slow. Above 100 ms, the cluster may lose
+	// its Raft leader.
+	slowFsyncThreshold = 10 * time.Millisecond
+	fsyncWrites        = 100
+	fsyncProbeTimeout  = 3 * time.Second // for all writes together
 )
 
-// dataDir checks that the data directory belongs to this configuration. Each start verifies its content.
-func (d *examination) dataDir(context.Context) {
+// checkDataDir checks that the data directory matches this configuration. Its contents are verified each time the
+// node starts.
+func (d *checker) checkDataDir(context.Context) {
 	dir := d.cfg.DataDir
 	in, err := store.Inspect(dir, d.release)
 	d.data = in
-	promise := in.Membership.Promise
+	vote := in.Membership.Promise
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		d.fail(DataDir, "", "run this as the user that the sidecar runs as", "%v", err)
@@ -41,11 +42,11 @@ func (d *examination) dataDir(context.Context) {
 	case in.Fresh:
 		d.ok(DataDir, "", "%s is new: the first start makes a new node there", dir)
 		return
-	case in.InUse && paused(in.Holder):
+	case in.InUse && isPaused(in.Holder):
 		d.fail(DataDir, "", fmt.Sprintf("kill -CONT %d", in.Holder), "the sidecar that runs on %s is paused", dir)
 	case in.InUse:
 		d.ok(DataDir, "", "a sidecar already runs on %s (PID %d): `sidelock status` shows its state", dir, in.Holder)
-	case promise != nil && len(promise.Nodes) == 1 && !in.Membership.Grown && d.cfg.ClusterSize > 1:
+	case vote != nil && len(vote.Nodes) == 1 && !in.Membership.HadPeers && d.cfg.ClusterSize > 1:
 		d.fail(DataDir, "",
 			"move the directory away, or start it with --cluster-size 1 and let the others join it (--cluster-state existing)",
 			"%s belongs to a group of one, and --cluster-size is %d", dir, d.cfg.ClusterSize)
@@ -58,35 +59,34 @@ func (d *examination) dataDir(context.Context) {
 	}
 }
 
-// paused reports whether a signal such as `kill -STOP` has stopped a process. Only Linux tells.
-func paused(pid int) bool {
-	// pid (name) state …; the name may have anything in it
+// isPaused reports whether a process has been stopped, for example by `kill -STOP`. It works only on Linux.
+func isPaused(pid int) bool {
+	// The format is "pid (name) state …", and the name may contain any character.
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	return err == nil && bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" T"))
 }
 
-// disk checks that the data directory can be written to or created. It also checks the free space
-// and the time of a synced write.
-func (d *examination) disk(context.Context) {
-	dir := existing(d.cfg.DataDir)
-	slowest, err := measureFsync(dir)
+// checkDisk checks that the data directory can be written to or created. It also checks free space and fsync latency.
+func (d *checker) checkDisk(context.Context) {
+	dir := nearestExistingDir(d.cfg.DataDir)
+	p99, err := measureFsync(dir)
 	if err != nil {
 		d.fail(Disk, "", store.Remedy(err, d.data.NodeID == ""), "%s cannot be written to: %v", dir, err)
 		return
 	}
-	if free, _, err := store.Space(dir); err == nil && free < diskLow {
+	if free, _, err := store.Space(dir); err == nil && free < lowDiskBytes {
 		d.warn(Disk, "make room: a sidecar that cannot write stops", "%d MiB are free at %s", free>>20, dir)
 	}
-	if slowest > fsyncSlow {
+	if p99 > slowFsyncThreshold {
 		d.warn(Disk, "look what else writes to this disk, or use a faster one",
-			"99 %% of synced writes at %s took up to %s. Above %s every acquire is slow", dir, slowest, fsyncSlow)
+			"99 %% of synced writes at %s took up to %s. Above %s every acquire is slow", dir, p99, slowFsyncThreshold)
 		return
 	}
-	d.ok(Disk, "", "99 %% of synced writes at %s took up to %s", dir, slowest)
+	d.ok(Disk, "", "99 %% of synced writes at %s took up to %s", dir, p99)
 }
 
-// existing returns dir or, if it does not exist, its nearest parent that does.
-func existing(dir string) string {
+// nearestExistingDir returns dir if it exists, and otherwise its nearest existing ancestor.
+func nearestExistingDir(dir string) string {
 	for dir != filepath.Dir(dir) {
 		if _, err := os.Stat(dir); err == nil {
 			break
@@ -96,8 +96,7 @@ func existing(dir string) string {
 	return dir
 }
 
-// measureFsync writes pages and syncs each one, as the Raft log does. It returns the 99th
-// percentile of the times.
+// measureFsync writes pages and syncs each one, as the Raft log does, and returns the 99th percentile latency.
 func measureFsync(dir string) (time.Duration, error) {
 	f, err := os.CreateTemp(dir, ".doctor-")
 	if err != nil {
@@ -107,33 +106,33 @@ func measureFsync(dir string) (time.Duration, error) {
 	if err := errors.Join(os.Remove(f.Name()), store.CheckMap(f)); err != nil {
 		return 0, err
 	}
-	var took []time.Duration
-	for began := time.Now(); len(took) < fsyncWrites && time.Since(began) < fsyncWithin; {
-		one := time.Now()
+	var latencies []time.Duration
+	for start := time.Now(); len(latencies) < fsyncWrites && time.Since(start) < fsyncProbeTimeout; {
+		writeStart := time.Now()
 		if _, err := f.WriteAt(make([]byte, 4<<10), 0); err != nil {
 			return 0, err
 		}
 		if err := f.Sync(); err != nil {
 			return 0, err
 		}
-		took = append(took, time.Since(one))
+		latencies = append(latencies, time.Since(writeStart))
 	}
-	slices.Sort(took)
-	return took[(len(took)-1)*99/100].Round(10 * time.Microsecond), nil
+	slices.Sort(latencies)
+	return latencies[(len(latencies)-1)*99/100].Round(10 * time.Microsecond), nil
 }
 
-// openFiles checks how many connections the limit on open files leaves. A service may have another
-// limit than this process.
-func (d *examination) openFiles(context.Context) {
+// checkOpenFiles checks how many connections the open file limit allows. A service may run with a different limit
+// than this process.
+func (d *checker) checkOpenFiles(context.Context) {
 	const raise = "raise it: LimitNOFILE= in a systemd unit, --ulimit nofile= for a container, ulimit -Hn in a shell"
 	limit := fdlimit.Limit()
-	switch clients := fdlimit.Divide(limit).Clients; {
+	switch clients := fdlimit.Allocate(limit).Clients; {
 	case limit == 0:
 		d.ok(OpenFiles, "", "open files are not limited")
-	case limit < fdlimit.Least:
+	case limit < fdlimit.MinLimit:
 		d.fail(OpenFiles, "", raise, "a process started from here may open %d files, and a sidecar needs %d", limit,
-			fdlimit.Least)
-	case limit < fdlimit.Enough:
+			fdlimit.MinLimit)
+	case limit < fdlimit.RecommendedLimit:
 		d.warn(OpenFiles, raise, "a process started from here may open %d files: enough for %d connections of clients",
 			limit, clients)
 	default:

@@ -13,35 +13,35 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// findings are what came of an examination.
+// findings holds the results of one run of the checks.
 type findings []Finding
 
-// of are the findings of one check.
-func (f findings) of(c Check) (some findings) {
-	for _, one := range f {
-		if one.Check == c {
-			some = append(some, one)
+// forCheck returns the findings of one check.
+func (f findings) forCheck(c Check) (matches findings) {
+	for _, finding := range f {
+		if finding.Check == c {
+			matches = append(matches, finding)
 		}
 	}
-	return some
+	return matches
 }
 
-// want fails unless a finding of the check has the verdict and says all that.
-func (f findings) want(t *testing.T, v Verdict, c Check, says ...string) {
+// want fails the test unless the check has a finding with the given severity that contains all of parts.
+func (f findings) want(t *testing.T, v Severity, c Check, parts ...string) {
 	t.Helper()
-	for _, one := range f.of(c) {
-		text := one.Subject + ": " + one.Found + ". " + one.Do
-		if one.Verdict == v && !slices.ContainsFunc(says, func(s string) bool { return !strings.Contains(text, s) }) {
+	for _, finding := range f.forCheck(c) {
+		text := finding.Subject + ": " + finding.Message + ". " + finding.Advice
+		if finding.Severity == v && !slices.ContainsFunc(parts, func(s string) bool { return !strings.Contains(text, s) }) {
 			return
 		}
 	}
-	t.Errorf("no %s of %s that says %q:\n%+v", v, c, says, f.of(c))
+	t.Errorf("no %s of %s that says %q:\n%+v", v, c, parts, f.forCheck(c))
 }
 
-// here is a configuration that is sound, on ports that are free.
-func here(t *testing.T) config.Serve {
+// validConfig returns a valid configuration that uses free ports.
+func validConfig(t *testing.T) config.Serve {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "doc-") // a short name, for a socket
+	dir, err := os.MkdirTemp("", "doc-") // short enough for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,13 +60,13 @@ func freePort(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func examine(t *testing.T, cfg config.Serve) (all findings) {
+func runChecks(t *testing.T, cfg config.Serve) (all findings) {
 	t.Helper()
 	cfg.PeerAdvertise = cfg.PeerAddr
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	Examine(ctx, cfg, "1.0.0", func(f Finding) {
-		if f.Verdict == OK && f.Do != "" {
+	Run(ctx, cfg, "1.0.0", func(f Finding) {
+		if f.Severity == OK && f.Advice != "" {
 			t.Errorf("nothing is wrong, and something is to be done: %+v", f)
 		}
 		all = append(all, f)
@@ -74,10 +74,10 @@ func examine(t *testing.T, cfg config.Serve) (all findings) {
 	return all
 }
 
-func TestExamine_SoundMachine_FindsNothingAndLeavesNothing(t *testing.T) {
-	cfg := here(t)
-	for _, f := range examine(t, cfg) {
-		if f.Verdict != OK && f.Check != Disk && f.Check != OpenFiles { // these depend on the machine
+func TestRun_HealthyMachine_PassesAndLeavesNoFiles(t *testing.T) {
+	cfg := validConfig(t)
+	for _, f := range runChecks(t, cfg) {
+		if f.Severity != OK && f.Check != Disk && f.Check != OpenFiles { // these depend on the machine
 			t.Errorf("%+v", f)
 		}
 	}
@@ -88,7 +88,7 @@ func TestExamine_SoundMachine_FindsNothingAndLeavesNothing(t *testing.T) {
 
 func TestMeasureFsync_Directory_LeavesNoFile(t *testing.T) {
 	dir := t.TempDir()
-	if took, err := measureFsync(dir); err != nil || took < 0 || took > fsyncWithin {
+	if took, err := measureFsync(dir); err != nil || took < 0 || took > fsyncProbeTimeout {
 		t.Errorf("%v, %v", took, err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
@@ -96,15 +96,15 @@ func TestMeasureFsync_Directory_LeavesNoFile(t *testing.T) {
 	}
 }
 
-func TestDataDir_CannotBeMade_Fails(t *testing.T) {
-	cfg := here(t)
+func TestDataDir_CannotBeCreated_Fails(t *testing.T) {
+	cfg := validConfig(t)
 	if err := os.WriteFile(cfg.DataDir, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	file := cfg.DataDir
 	cfg.DataDir = file + "/below"
-	examine(t, cfg).want(t, Fail, DataDir, file, "not a directory")
-	examine(t, cfg).want(t, Fail, Disk, file+" cannot be written to")
+	runChecks(t, cfg).want(t, Fail, DataDir, file, "not a directory")
+	runChecks(t, cfg).want(t, Fail, Disk, file+" cannot be written to")
 	locked := t.TempDir()
 	if err := os.Chmod(locked, 0o500); err != nil {
 		t.Fatal(err)
@@ -113,12 +113,12 @@ func TestDataDir_CannotBeMade_Fails(t *testing.T) {
 		locked = "/proc" // root ignores permissions, but cannot create files here either
 	}
 	cfg.DataDir = locked + "/new"
-	examine(t, cfg).want(t, Fail, Disk, locked+" cannot be written to")
+	runChecks(t, cfg).want(t, Fail, Disk, locked+" cannot be written to")
 }
 
 func TestPorts_InUse_Fail(t *testing.T) {
 	t.Parallel()
-	cfg := here(t)
+	cfg := validConfig(t)
 	taken := func() string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -128,18 +128,18 @@ func TestPorts_InUse_Fail(t *testing.T) {
 		return l.Addr().String()
 	}
 	cfg.APIAddr, cfg.OpsAddr, cfg.PeerAddr = []string{taken()}, taken(), taken()
-	got := examine(t, cfg)
+	got := runChecks(t, cfg)
 	for _, flag := range []string{"--api-addr " + cfg.APIAddr[0], "--ops-addr", "--peer-addr"} {
 		got.want(t, Fail, Port, flag, "another program uses it", "ss -ltnp")
 	}
-	cfg.APIAddr = []string{"192.0.2.1:5625"} // a documentation address: nobody has it
-	examine(t, cfg).want(t, Fail, Port, "192.0.2.1:5625", "does not have the address")
+	cfg.APIAddr = []string{"192.0.2.1:5625"} // a documentation address, assigned to no machine
+	runChecks(t, cfg).want(t, Fail, Port, "192.0.2.1:5625", "does not have the address")
 }
 
 func TestJoin_UnknownName_Fails(t *testing.T) {
-	cfg := here(t)
+	cfg := validConfig(t)
 	cfg.Join, cfg.ClusterSize = []string{"dns:sidelock.invalid:5626", "file:" + cfg.DataDir + "/none"}, 3
-	got := examine(t, cfg)
+	got := runChecks(t, cfg)
 	got.want(t, Fail, Join, "dns:sidelock.invalid:5626: ", "correct --join")
 	got.want(t, Fail, Join, "file:", "no such file")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestMain builds the program for the tests with real sidecars.
+// TestMain builds the program for the tests that run real nodes.
 func TestMain(m *testing.M) {
 	testenv.SetParallel(4)
 	os.Exit(chaos.Main(m))

@@ -16,28 +16,28 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// maxPeers is how many peers are visited.
+// maxPeers is the maximum number of peers to probe.
 const maxPeers = 64
 
-// peers looks up the addresses behind --join and visits each peer, and the sidecar that runs here: it knows more of its
-// group than this command.
+// checkPeers resolves --join and probes each peer. It also probes the local node, if one is running, because that
+// node knows more about its cluster than this command does.
 //
-// No peer is asked to dial back. If this node advertises an address that the others do not reach,
-// `sidelock status` and the log of the Raft leader name it.
-func (d *examination) peers(ctx context.Context) {
-	found := slices.DeleteFunc(d.join(ctx), func(addr string) bool { return addr == d.cfg.PeerAdvertise })
+// Peers are not asked to dial back. If this node advertises an address that the others cannot reach, `sidelock
+// status` and the Raft leader's log report it.
+func (d *checker) checkPeers(ctx context.Context) {
+	addrs := slices.DeleteFunc(d.resolveJoin(ctx), func(addr string) bool { return addr == d.cfg.PeerAdvertise })
 	if d.data.InUse && !d.cfg.PeersClosed {
-		found = append(found, d.cfg.PeerAdvertise)
+		addrs = append(addrs, d.cfg.PeerAdvertise)
 	}
-	if len(found) == 0 {
+	if len(addrs) == 0 {
 		return
 	}
 	if d.security == nil {
 		d.warn(Peer, "correct the secret or the certificates first", "no peer was visited")
 		return
 	}
-	// The identity has no node ID, so that the peers remember nothing.
-	port, err := peer.Listen(peer.Config{Network: dialer{}, Security: d.security,
+	// The identity has no node ID, so the peers do not record the probe.
+	port, err := peer.Listen(peer.Config{Network: dialOnlyNetwork{}, Security: d.security,
 		Identity: func() peer.Identity {
 			return peer.Identity{
 				Name: d.cfg.Node, ClusterName: cmp.Or(d.security.ClusterName(), d.cfg.ClusterName)}
@@ -47,34 +47,34 @@ func (d *examination) peers(ctx context.Context) {
 		return
 	}
 	defer port.Close()
-	found = found[:min(len(found), maxPeers)]
-	reports := make([]func(), len(found))
-	answers, mu := map[string]bool{}, sync.Mutex{}
-	d.sizes = map[string]int{}
+	addrs = addrs[:min(len(addrs), maxPeers)]
+	reports := make([]func(), len(addrs))
+	reachable, mu := map[string]bool{}, sync.Mutex{}
+	d.clusterSizes = map[string]int{}
 	var wg sync.WaitGroup
-	for i, addr := range found {
+	for i, addr := range addrs {
 		wg.Go(func() {
-			began := time.Now()
+			start := time.Now()
 			a := probe.Send(ctx, port, addr, bootstrap.Status{})
-			took := time.Since(began)
+			took := time.Since(start)
 			reports[i] = func() { d.reportPeer(a, took) }
 			mu.Lock()
 			defer mu.Unlock()
-			answers[addr] = a.Err == nil
-			d.sizes[a.Hello.ClusterID] = max(d.sizes[a.Hello.ClusterID], len(a.Report.Members))
+			reachable[addr] = a.Err == nil
+			d.clusterSizes[a.Hello.ClusterID] = max(d.clusterSizes[a.Hello.ClusterID], len(a.Report.Members))
 		})
 	}
 	wg.Wait()
 	for _, report := range reports {
 		report()
 	}
-	if why := bootstrap.SilentFamily(answers); why != "" {
-		d.fail(Join, "", "", "%s", why)
+	if reason := bootstrap.UnreachableFamilyHint(reachable); reason != "" {
+		d.fail(Join, "", "", "%s", reason)
 	}
 }
 
-// join looks up the addresses behind --join.
-func (d *examination) join(ctx context.Context) []string {
+// resolveJoin returns the addresses that --join resolves to.
+func (d *checker) resolveJoin(ctx context.Context) []string {
 	if len(d.cfg.Join) == 0 {
 		return nil
 	}
@@ -83,64 +83,64 @@ func (d *examination) join(ctx context.Context) []string {
 		d.fail(Join, "", "", "%v", err)
 		return nil
 	}
-	found, faults := finder.Find(ctx)
-	for _, err := range faults {
+	addrs, errs := finder.Find(ctx)
+	for _, err := range errs {
 		d.fail(Join, "", "correct --join, or what it leads to: without all of them no group is formed", "%v", err)
 	}
-	slices.Sort(found)
-	found = slices.Compact(found)
-	if len(found) == 0 {
+	slices.Sort(addrs)
+	addrs = slices.Compact(addrs)
+	if len(addrs) == 0 {
 		d.fail(Join, "", "correct --join", "it leads to no address")
 	} else {
-		d.ok(Join, "", "addresses found: %d", len(found))
+		d.ok(Join, "", "addresses found: %d", len(addrs))
 	}
-	return found
+	return addrs
 }
 
-// dialer dials over TCP and listens nowhere.
-type dialer struct{ peer.Closed }
+// dialOnlyNetwork dials over TCP and never listens.
+type dialOnlyNetwork struct{ peer.DisabledNetwork }
 
-func (dialer) Dial(ctx context.Context, addr string) (net.Conn, error) {
+func (dialOnlyNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return new(peer.TCP).Dial(ctx, addr)
 }
 
-func (d *examination) reportPeer(a probe.Answer, took time.Duration) {
-	addr, err, h, own, mine := a.Addr, a.Err, a.Hello, d.data.NodeID, d.data.Membership.ClusterID
+func (d *checker) reportPeer(a probe.Result, took time.Duration) {
+	addr, err, h, localNodeID, localClusterID := a.Addr, a.Err, a.Hello, d.data.NodeID, d.data.Membership.ClusterID
 	dial, unreachable := errors.AsType[*net.OpError](err)
 	switch {
 	case err != nil && d.data.InUse && addr == d.cfg.PeerAdvertise:
-		return // the check of the data directory says what is wrong with the sidecar here
-	case h.NodeID == own && own != "" && d.data.InUse:
+		return // checkDataDir reports what is wrong with the local node
+	case h.NodeID == localNodeID && localNodeID != "" && d.data.InUse:
 		d.ok(Peer, addr, "this is this node itself")
-	case h.NodeID == own && own != "":
+	case h.NodeID == localNodeID && localNodeID != "":
 		d.fail(Peer, addr,
 			"one of the two directories is a copy, or was put back from a backup: stop one, and move its directory away",
 			"another process with this directory's identity (%s, %s) runs there", h.Name, h.NodeID)
 	case unreachable && dial.Op == "dial":
 		d.fail(Peer, addr, "start the sidecar there, open its peer port in firewalls, or correct --join", "%v", err)
 	case err != nil:
-		d.fail(Peer, addr, "", "%v", err) // a refusal names its remedy
-	case mine != "" && h.ClusterID != "" && h.ClusterID != mine:
+		d.fail(Peer, addr, "", "%v", err) // a rejection includes its own advice
+	case localClusterID != "" && h.ClusterID != "" && h.ClusterID != localClusterID:
 		smaller := h.Name
-		if d.sizes[h.ClusterID] > d.sizes[mine] {
+		if d.clusterSizes[h.ClusterID] > d.clusterSizes[localClusterID] {
 			smaller = "this node"
 		}
 		d.fail(Peer, addr, "correct --join; or, if both are to be in one cluster, stop "+smaller+
 			", move its data directory away, and start it again", "%s is of cluster %s, and this node of %s", h.Name, h.ClusterID,
-			mine)
-	case h.Name == d.cfg.Node && own != "":
+			localClusterID)
+	case h.Name == d.cfg.Node && localNodeID != "":
 		d.fail(Peer, addr, "give each sidecar its own --node",
 			"the sidecar there has the name of this one, %s, and a group takes only one of them", h.Name)
 	case h.ClusterID == "":
-		d.ok(Peer, addr, "%s (%s, release %s) answers after %s, and waits for a group", h.Name, h.NodeID, h.About.Release,
+		d.ok(Peer, addr, "%s (%s, release %s) answers after %s, and waits for a group", h.Name, h.NodeID, h.Meta.Release,
 			took.Round(time.Millisecond/10))
 	default:
-		d.ok(Peer, addr, "%s (%s, release %s) answers after %s, and is of cluster %s", h.Name, h.NodeID, h.About.Release,
+		d.ok(Peer, addr, "%s (%s, release %s) answers after %s, and is of cluster %s", h.Name, h.NodeID, h.Meta.Release,
 			took.Round(time.Millisecond/10), h.ClusterID)
 	}
-	if said := a.Report.Health; err == nil && said.Says != "" && said.State != string(raftnode.Healthy) {
-		d.found(Finding{Check: Group, Subject: h.Name, Verdict: Warn, Found: said.Says})
-	} else if err == nil && said.Says != "" {
-		d.ok(Group, h.Name, "%s", said.Says)
+	if status := a.Report.Health; err == nil && status.Message != "" && status.State != string(raftnode.Healthy) {
+		d.report(Finding{Check: Cluster, Subject: h.Name, Severity: Warn, Message: status.Message})
+	} else if err == nil && status.Message != "" {
+		d.ok(Cluster, h.Name, "%s", status.Message)
 	}
 }

@@ -11,29 +11,29 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// ports checks that the addresses to listen on are free. If a sidecar runs on the data directory,
-// ports assumes that addresses in use belong to that sidecar.
-func (d *examination) ports(ctx context.Context) {
+// checkPorts checks that the listen addresses are free. If a node is running on the data directory, addresses in use
+// are assumed to be that node's.
+func (d *checker) checkPorts(ctx context.Context) {
 	var known []netip.AddrPort
 	for _, addr := range d.cfg.APIAddr {
-		d.port(ctx, "--api-addr", addr, false)
+		d.checkPort(ctx, "--api-addr", addr, false)
 		if at, err := netip.ParseAddrPort(addr); err == nil { // :5625 covers both loopback addresses
 			known = append(known, at)
 		}
 	}
-	for _, other := range config.OtherLoopback(known) {
-		d.port(ctx, "--api-addr", other.String(), true)
+	for _, other := range config.MissingLoopbacks(known) {
+		d.checkPort(ctx, "--api-addr", other.String(), true)
 	}
 	if d.cfg.OpsAddr != "" {
-		d.port(ctx, "--ops-addr", d.cfg.OpsAddr, false)
+		d.checkPort(ctx, "--ops-addr", d.cfg.OpsAddr, false)
 	}
 	if !d.cfg.PeersClosed {
-		d.port(ctx, "--peer-addr", d.cfg.PeerAddr, false)
+		d.checkPort(ctx, "--peer-addr", d.cfg.PeerAddr, false)
 	}
 }
 
-// port checks one address. If optional is true, the machine may lack it.
-func (d *examination) port(ctx context.Context, flag, addr string, optional bool) {
+// checkPort checks one address. If optional is true, it is not an error for the machine not to have the address.
+func (d *checker) checkPort(ctx context.Context, flag, addr string, optional bool) {
 	subject := flag + " " + addr
 	l, err := (&net.ListenConfig{}).Listen(ctx, peer.ListenNetwork(addr), addr)
 	switch {

@@ -9,8 +9,8 @@ import (
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 )
 
-// peerTrust reads the secret or the certificates of the peer port as a sidecar does.
-func (d *examination) peerTrust(ctx context.Context) {
+// checkPeerTLS loads the peer secret or certificates in the same way as a node does.
+func (d *checker) checkPeerTLS(ctx context.Context) {
 	c := &d.cfg
 	t, err := c.PeerTrust(ctx, slog.New(slog.DiscardHandler))
 	switch {
@@ -19,9 +19,9 @@ func (d *examination) peerTrust(ctx context.Context) {
 		return
 	case t != nil:
 		d.security = t
-		d.readableByAll(PeerTrust, c.PeerSecretFile, c.PeerTLSKey)
+		d.warnWorldReadable(PeerTrust, c.PeerSecretFile, c.PeerTLSKey)
 		for _, e := range t.Expiries() {
-			d.expiry(PeerTrust, e.File, e.NotAfter)
+			d.checkExpiry(PeerTrust, e.File, e.NotAfter)
 		}
 		d.ok(PeerTrust, "", "the secret or the certificates can be used")
 		return
@@ -38,35 +38,35 @@ func (d *examination) peerTrust(ctx context.Context) {
 	}
 }
 
-// apiCertificate checks that the API's certificate can be used.
-func (d *examination) apiCertificate(ctx context.Context) {
+// checkAPICertificate checks that the API certificate is usable.
+func (d *checker) checkAPICertificate(ctx context.Context) {
 	cert, err := d.cfg.APICertificate(ctx, slog.New(slog.DiscardHandler))
 	switch {
 	case err != nil:
 		d.fail(APICertificate, "", "correct --api-tls-cert and --api-tls-key", "the certificate cannot be used: %v", err)
 	case cert != nil:
-		d.readableByAll(APICertificate, d.cfg.APITLSKey)
-		d.expiry(APICertificate, d.cfg.APITLSCert, cert.NotAfter())
+		d.warnWorldReadable(APICertificate, d.cfg.APITLSKey)
+		d.checkExpiry(APICertificate, d.cfg.APITLSCert, cert.NotAfter())
 	}
 }
 
-// apiKeys checks the file of API keys.
-func (d *examination) apiKeys(ctx context.Context) {
+// checkAPIKeys checks the API key file.
+func (d *checker) checkAPIKeys(ctx context.Context) {
 	ring, err := d.cfg.APIKeys(ctx, slog.New(slog.DiscardHandler))
 	switch {
 	case err != nil:
 		d.fail(APIKeys, "", "", "the file cannot be used: %v", err)
 	case ring != nil:
-		d.readableByAll(APIKeys, d.cfg.APIAccessFile)
+		d.warnWorldReadable(APIKeys, d.cfg.APIAccessFile)
 		d.ok(APIKeys, "", "API keys in %s: %d", d.cfg.APIAccessFile, ring.Len())
 	}
 }
 
-// expiry checks when a certificate expires.
-func (d *examination) expiry(c Check, file string, end time.Time) {
+// checkExpiry checks a certificate's expiration time.
+func (d *checker) checkExpiry(c Check, file string, notAfter time.Time) {
 	const replace = "replace the file, which is read again without a restart"
-	date := end.UTC().Format(time.DateTime)
-	switch left := time.Until(end); {
+	date := notAfter.UTC().Format(time.DateTime)
+	switch left := time.Until(notAfter); {
 	case left < 0:
 		d.fail(c, "", replace, "%s has a certificate that expired at %s", file, date)
 	case left < mtls.ExpiryWarning:
@@ -76,8 +76,8 @@ func (d *examination) expiry(c Check, file string, end time.Time) {
 	}
 }
 
-func (d *examination) readableByAll(c Check, files ...string) {
-	for _, file := range mtls.ReadableByAll(files...) {
+func (d *checker) warnWorldReadable(c Check, files ...string) {
+	for _, file := range mtls.WorldReadable(files...) {
 		d.warn(c, "chmod 600 "+file, "every user may read %s", file)
 	}
 }

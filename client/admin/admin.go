@@ -1,10 +1,11 @@
-// Package admin has the calls for administrators, and for tools that show locks and elections:
+// Package admin provides the administrative API, along with the queries needed by tools that display locks and
+// elections:
 //
 //	a := admin.New(c)
 //	for lock, err := range a.Locks(ctx, admin.ListOptions{Prefix: "shop."}) {
 //
-// Its types follow the HTTP API and grow with it. All methods retry and return errors like those of
-// package client.
+// Its types mirror the HTTP API and will gain fields as the API does. All methods retry and report errors in the same
+// way as package client.
 package admin
 
 import (
@@ -22,21 +23,22 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// Admin makes calls with a [client.Client]. It is safe for concurrent use.
+// Admin sends administrative requests through a [client.Client]. It is safe for concurrent use by multiple
+// goroutines.
 type Admin struct {
 	c     *client.Client
 	local bool
 }
 
-// New returns an Admin that makes its calls with c.
+// New returns an Admin that sends its requests through c.
 func New(c *client.Client) *Admin { return &Admin{c: c} }
 
-// Local returns an Admin that reads from the sidecar's own replica, without asking a majority.
-// Such reads work during an outage. Their answers may be old: Staleness of a lock is their greatest age.
+// Local returns an Admin that reads from the sidecar's own replica without consulting a quorum. Local reads work
+// during an outage but may be stale; the Staleness field of a returned lock is an upper bound on its age.
 func (a *Admin) Local() *Admin { return &Admin{a.c, true} }
 
-// parameters returns parameters of a call from pairs of names and values, without empty values.
-func parameters(pairs ...string) url.Values {
+// buildParams builds request parameters from alternating names and values, omitting empty values.
+func buildParams(pairs ...string) url.Values {
 	v := url.Values{}
 	for i := 0; i < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
@@ -46,67 +48,66 @@ func parameters(pairs ...string) url.Values {
 	return v
 }
 
-func place(kind client.Kind, name, below string) string {
-	return "/v1/" + string(kind) + "s/" + url.PathEscape(name) + below
+func resourcePath(kind client.Kind, name, suffix string) string {
+	return "/v1/" + string(kind) + "s/" + url.PathEscape(name) + suffix
 }
 
 func get[T any](ctx context.Context, a *Admin, path string, query url.Values) (*T, error) {
 	if a.local {
 		query.Set("consistency", "local")
 	}
-	return call[T](ctx, a, http.MethodGet, path, query)
+	return doRequest[T](ctx, a, http.MethodGet, path, query)
 }
 
-func call[T any](ctx context.Context, a *Admin, method, path string, parameters url.Values) (*T, error) {
-	answer := new(T)
-	if err := a.c.Call(ctx, method, path, parameters, answer); err != nil {
+func doRequest[T any](ctx context.Context, a *Admin, method, path string, params url.Values) (*T, error) {
+	resp := new(T)
+	if err := a.c.Call(ctx, method, path, params, resp); err != nil {
 		return nil, err
 	}
-	return answer, nil
+	return resp, nil
 }
 
-// GetLock returns the state of a lock. For a name that is not in use it returns a free lock.
+// GetLock returns the state of a lock. If the name is not in use, it returns a free lock.
 func (a *Admin) GetLock(ctx context.Context, name string) (*api.Lock, error) {
-	return get[api.Lock](ctx, a, place(client.KindLock, name, ""), url.Values{})
+	return get[api.Lock](ctx, a, resourcePath(client.KindLock, name, ""), url.Values{})
 }
 
-// GetElection returns the state of an election. For a name that is not in use it returns an
-// election without a leader.
+// GetElection returns the state of an election. If the name is not in use, it returns an election with no leader.
 func (a *Admin) GetElection(ctx context.Context, name string) (*api.Election, error) {
-	return get[api.Election](ctx, a, place(client.KindElection, name, ""), url.Values{})
+	return get[api.Election](ctx, a, resourcePath(client.KindElection, name, ""), url.Values{})
 }
 
-// holder returns the path of a holder below that of its lock or election.
-func holder(token uint64) string { return "/holders/" + strconv.FormatUint(token, 10) }
+// holderPath returns the path of a holder, relative to its lock or election.
+func holderPath(token uint64) string { return "/holders/" + strconv.FormatUint(token, 10) }
 
-// History returns the remembered events of a lock or an election.
+// History returns the retained events of a lock or election.
 func (a *Admin) History(ctx context.Context, kind client.Kind, name string) (*api.History, error) {
-	return get[api.History](ctx, a, place(kind, name, "/history"), url.Values{})
+	return get[api.History](ctx, a, resourcePath(kind, name, "/history"), url.Values{})
 }
 
-// Cluster returns the group as the sidecar last knew it. It works without a majority.
+// Cluster returns the sidecar's most recent view of the cluster. It does not require a quorum.
 func (a *Admin) Cluster(ctx context.Context) (*api.Cluster, error) {
-	return call[api.Cluster](ctx, a, http.MethodGet, "/v1/cluster", nil)
+	return doRequest[api.Cluster](ctx, a, http.MethodGet, "/v1/cluster", nil)
 }
 
-// GetJSON reads any path, such as "/v1/clients", and returns the JSON of the answer unchanged.
+// GetJSON sends a GET request to an arbitrary path, such as "/v1/clients", and returns the raw JSON response.
 func (a *Admin) GetJSON(ctx context.Context, path string, query url.Values) (json.RawMessage, error) {
-	answer, err := call[json.RawMessage](ctx, a, http.MethodGet, path, query)
+	resp, err := doRequest[json.RawMessage](ctx, a, http.MethodGet, path, query)
 	if err != nil {
 		return nil, err
 	}
-	return *answer, nil
+	return *resp, nil
 }
 
-// ListOptions select the entries of a list.
+// ListOptions filters the entries of a list.
 type ListOptions struct {
 	Prefix string // only names with this prefix
-	After  string // only names greater than this one
-	All    bool   // also names that are not in use but have a remembered history
+	After  string // only names that sort after this one
+	All    bool   // include unused names that still have a history
 }
 
-// Locks returns the locks that are held or waited for, sorted by name. It fetches them page by
-// page. An error ends the sequence.
+// Locks returns an iterator over the locks that have holders or waiters, sorted by name. It fetches pages as needed,
+// and stops after yielding an error.
 func (a *Admin) Locks(ctx context.Context, o ListOptions) iter.Seq2[api.Lock, error] {
 	return list(ctx, a, "/v1/locks", o, func(p *api.LockList) ([]api.Lock, *string) { return p.Locks, p.Next })
 }
@@ -118,9 +119,9 @@ func (a *Admin) Elections(ctx context.Context, o ListOptions) iter.Seq2[api.Elec
 }
 
 func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
-	content func(*P) ([]T, *string)) iter.Seq2[T, error] {
+	unpack func(*P) ([]T, *string)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		query := parameters("prefix", o.Prefix, "after", o.After, "page_size", "200")
+		query := buildParams("prefix", o.Prefix, "after", o.After, "page_size", "200")
 		if o.All {
 			query.Set("all", "true")
 		}
@@ -130,13 +131,13 @@ func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 				yield(*new(T), err)
 				return
 			}
-			entries, next := content(page)
+			entries, next := unpack(page)
 			for _, entry := range entries {
 				if !yield(entry, nil) {
 					return
 				}
 			}
-			// Stop at the last page. An answer that does not advance would cause an endless loop.
+			// Stop at the last page, or if the cursor does not advance, which would otherwise loop forever.
 			if next == nil || *next <= query.Get("after") {
 				return
 			}
@@ -145,27 +146,27 @@ func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 	}
 }
 
-// ForceRelease ends the grant with this token, which belongs to another holder. reason is shown to
-// that holder. [client.ErrStaleToken] means that the token is not current. If the error also matches
-// [client.ErrOutcomeUnknown], an earlier attempt of this call may have ended the grant.
+// ForceRelease revokes another holder's grant, identified by its fencing token. reason is shown to that holder. The
+// error matches [client.ErrStaleToken] if the token is not current. If it also matches [client.ErrOutcomeUnknown], an
+// earlier attempt of this call may have revoked the grant.
 //
-// The call is for administrators. Without API keys it works only on the admin socket in the
-// sidecar's data directory (unix:///…/admin.sock), and returns [client.ErrForbidden] elsewhere.
+// ForceRelease requires administrator access. Without API keys it works only on the admin socket in the sidecar's
+// data directory (unix:///…/admin.sock), and returns [client.ErrForbidden] elsewhere.
 //
-// The lock becomes free when its holder releases it or its deadline passes. With immediate it is
-// free at once, which is unsafe: the holder may still be working.
+// The lock becomes available when its holder releases it or its deadline passes. If immediate is true, it becomes
+// available immediately, which is unsafe because the holder may still be working.
 func (a *Admin) ForceRelease(ctx context.Context, kind client.Kind, name string, token uint64, reason string,
 	immediate bool) (*api.Forced, error) {
-	p := parameters("reason", reason)
+	p := buildParams("reason", reason)
 	if immediate {
 		p.Set("immediate", "true")
 	}
-	return call[api.Forced](ctx, a, http.MethodDelete, place(kind, name, holder(token)), p)
+	return doRequest[api.Forced](ctx, a, http.MethodDelete, resourcePath(kind, name, holderPath(token)), p)
 }
 
-// ChangeLimits changes the limits of the group that are not 0 in change, and returns those in
-// effect. Lower limits end nothing, they only refuse new work. It is for administrators, like
-// [Admin.ForceRelease].
+// ChangeLimits sets the cluster limits that are nonzero in change, and returns the limits now in effect. Lowering a
+// limit only rejects new requests; it does not affect existing leases. Like [Admin.ForceRelease], it requires
+// administrator access.
 func (a *Admin) ChangeLimits(ctx context.Context, change api.Limits) (*api.Limits, error) {
 	p := url.Values{}
 	for name, value := range map[string]uint64{"max_leases": change.MaxLeases, "max_state_mib": change.MaxStateMiB} {
@@ -176,39 +177,39 @@ func (a *Admin) ChangeLimits(ctx context.Context, change api.Limits) (*api.Limit
 	if change.MinTTL > 0 {
 		p.Set("min_ttl", change.MinTTL.Duration().String())
 	}
-	return call[api.Limits](ctx, a, http.MethodPut, "/v1/cluster/limits", p)
+	return doRequest[api.Limits](ctx, a, http.MethodPut, "/v1/cluster/limits", p)
 }
 
-// RemoveMember removes a member with the given ID from the group, because it has failed
-// permanently. It is for administrators, like [Admin.ForceRelease].
+// RemoveMember removes a permanently failed member from the cluster by its ID. Like [Admin.ForceRelease], it requires
+// administrator access.
 //
-// If the group refuses, nothing has changed, and the code of the [client.Error] gives the reason:
-// no_such_member, not_a_member, last_voter or no_majority_left. After [client.ErrOutcomeUnknown]
-// the member may have been removed: check [Admin.Cluster], and repeat the call.
+// If the cluster rejects the request, nothing has changed, and the code of the [client.Error] gives the reason:
+// no_such_member, not_a_member, last_voter or no_majority_left. After [client.ErrOutcomeUnknown], the member may have
+// been removed; check [Admin.Cluster] and retry.
 func (a *Admin) RemoveMember(ctx context.Context, id string) (*api.Removed, error) {
 	before, _ := a.Cluster(ctx)
-	removed, err := call[api.Removed](ctx, a, http.MethodDelete, "/v1/cluster/members/"+url.PathEscape(id), nil)
-	refused, ok := errors.AsType[*client.Error](err)
-	if ok && refused.Code == api.NoSuchMember && before != nil &&
+	removed, err := doRequest[api.Removed](ctx, a, http.MethodDelete, "/v1/cluster/members/"+url.PathEscape(id), nil)
+	apiErr, ok := errors.AsType[*client.Error](err)
+	if ok && apiErr.Code == api.NoSuchMember && before != nil &&
 		slices.ContainsFunc(before.Members, func(m api.Member) bool { return m.ID == id }) {
-		// An earlier attempt without an answer has removed the member.
+		// An earlier attempt removed the member, but its response was lost.
 		return &api.Removed{MemberRef: api.MemberRef{ID: id}}, nil
 	}
 	return removed, err
 }
 
-// Condition says when a write of a value counts. The zero value is: always. A holder of the lock needs
-// none of this: it calls Save of its [client.Lock].
+// Condition is a precondition for writing a value. The zero value makes the write unconditional. A lock's holder
+// should call Save on its [client.Lock] instead.
 type Condition struct {
-	// Token is that of the grant which must hold the lock, or lead the election of the same name.
-	// Otherwise the error is [client.ErrStaleToken].
+	// Token, if nonzero, is the fencing token of a grant that must currently hold the lock or lead the election of
+	// the same name. Otherwise the write fails with [client.ErrStaleToken].
 	Token uint64
-	// Version is that of the value that is replaced; 0: there must be none. Otherwise the code of the
-	// [client.Error] is value_changed.
+	// Version, if not nil, is the version that the current value must have, where zero means that no value may exist.
+	// Otherwise the write fails with a [client.Error] whose code is value_changed.
 	Version *uint64
 }
 
-func (c *Condition) parameters() url.Values {
+func (c *Condition) params() url.Values {
 	v := url.Values{}
 	if c.Token != 0 {
 		v.Set("token", strconv.FormatUint(c.Token, 10))
@@ -221,10 +222,10 @@ func (c *Condition) parameters() url.Values {
 
 func valuePath(name string) string { return "/v1/values/" + url.PathEscape(name) }
 
-// GetValue returns the value of a lock, and nil if it has none.
+// GetValue returns the value of a lock, or nil if it has none.
 func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 	v, err := get[api.Value](ctx, a, valuePath(name), url.Values{})
-	if refused, ok := errors.AsType[*client.Error](err); ok && refused.Code == api.NoValue {
+	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Code == api.NoValue {
 		return nil, nil
 	}
 	return v, err
@@ -234,14 +235,14 @@ func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 //
 // An error that matches [client.ErrOutcomeUnknown] means that the value may have been written, even if
 // it also reports a failed condition. See [client.Client.Call] for the conditions that allow a retry.
-func (a *Admin) PutValue(ctx context.Context, name string, data []byte, only Condition) (uint64, error) {
-	return a.putValue(ctx, name, data, only.parameters())
+func (a *Admin) PutValue(ctx context.Context, name string, data []byte, cond Condition) (uint64, error) {
+	return a.putValue(ctx, name, data, cond.params())
 }
 
 // RestoreValue is like [Admin.PutValue] for a value that was read earlier, possibly from another cluster. It also
 // writes the value's Consul flags.
-func (a *Admin) RestoreValue(ctx context.Context, v *api.Value, only Condition) (uint64, error) {
-	p := only.parameters()
+func (a *Admin) RestoreValue(ctx context.Context, v *api.Value, cond Condition) (uint64, error) {
+	p := cond.params()
 	if v.Flags != "" {
 		p.Set("flags", v.Flags)
 	}
@@ -257,25 +258,27 @@ func (a *Admin) putValue(ctx context.Context, name string, data []byte, p url.Va
 	return stored.Version, nil
 }
 
-// DeleteValue deletes the value of a lock. It succeeds if there is none. Errors are as for [Admin.PutValue].
-func (a *Admin) DeleteValue(ctx context.Context, name string, only Condition) error {
-	_, err := changeValue[api.ValueDeleted](ctx, a, http.MethodDelete, name, only.parameters())
+// DeleteValue deletes the value of a lock. It succeeds if there is no value. Errors are the same as for
+// [Admin.PutValue].
+func (a *Admin) DeleteValue(ctx context.Context, name string, cond Condition) error {
+	_, err := changeValue[api.ValueDeleted](ctx, a, http.MethodDelete, name, cond.params())
 	return err
 }
 
-// changeValue writes or deletes a value. Version 0 stands for any missing value, so if the value was deleted
-// during the caller's grant, it repeats the request with the version of that deletion.
+// changeValue writes or deletes a value. Version 0 is meant to match any missing value, so if the value was deleted
+// during the caller's grant, changeValue retries with the version of that deletion.
 func changeValue[T any](ctx context.Context, a *Admin, method, name string, p url.Values) (*T, error) {
-	resp, err := call[T](ctx, a, method, valuePath(name), p)
+	resp, err := doRequest[T](ctx, a, method, valuePath(name), p)
 	rejected, ok := errors.AsType[*client.Error](err)
 	if !ok || !rejected.Deleted || p.Get("version") != "0" || errors.Is(err, client.ErrOutcomeUnknown) {
 		return resp, err
 	}
 	p.Set("version", strconv.FormatUint(rejected.Version, 10))
-	return call[T](ctx, a, method, valuePath(name), p)
+	return doRequest[T](ctx, a, method, valuePath(name), p)
 }
 
-// Values returns the values of all locks that have one, like [Admin.Locks]. It ignores o.All.
+// Values returns an iterator over the values of all locks that have one. It works like [Admin.Locks] but ignores
+// o.All.
 func (a *Admin) Values(ctx context.Context, o ListOptions) iter.Seq2[api.Value, error] {
 	o.All = false
 	return list(ctx, a, "/v1/values", o, func(p *api.ValueList) ([]api.Value, *string) { return p.Values, p.Next })

@@ -16,8 +16,8 @@ import (
 
 var background = context.Background()
 
-// asked runs f while the sidecar gives one answer, and returns the request.
-func asked[T any](t *testing.T, s *fakesidecar.Sidecar, what, answer string, f func() (T, error)) (T, *fakesidecar.Call) {
+// runWithResponse runs f while the sidecar sends one response, and returns the request.
+func runWithResponse[T any](t *testing.T, s *fakesidecar.Sidecar, what, answer string, f func() (T, error)) (T, *fakesidecar.Call) {
 	t.Helper()
 	done := make(chan struct{})
 	var got T
@@ -39,9 +39,9 @@ func wantEqual(t *testing.T, got, want any) {
 	}
 }
 
-func TestGetLock_Local_SaysHowOldItIs(t *testing.T) {
+func TestGetLock_Local_ReportsStaleness(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		got, c := asked(t, s, "GET /v1/locks/deploy",
+		got, c := runWithResponse(t, s, "GET /v1/locks/deploy",
 			`{"name":"deploy","state":"held","limit":null,"holders":[{"owner":"web-1","token":41,"held_ms":8200}],"index":913}`,
 			func() (*api.Lock, error) { return New(s.Client()).Local().GetLock(background, "deploy") })
 		if c.Values.Get("consistency") != "local" {
@@ -71,7 +71,7 @@ func TestLocks_ManyPages_YieldsAll(t *testing.T) {
 		entry := func(name string) string {
 			return `{"name":"` + name + `","state":"held","limit":1,"holders":[],"holder_count":20,"queue_length":30,"index":1}`
 		}
-		for range 2 { // a sequence can be used again
+		for range 2 { // the iterator can be reused
 			names = make(chan string)
 			go list()
 			c := s.Next("GET /v1/locks")
@@ -88,7 +88,7 @@ func TestLocks_ManyPages_YieldsAll(t *testing.T) {
 			if c.Values.Get("after") != "a2" {
 				t.Errorf("then asked with %v", c.Values)
 			}
-			c.Answer(200, `{"locks":[],"next":"a2"}`) // it does not advance
+			c.Answer(200, `{"locks":[],"next":"a2"}`) // the cursor does not advance
 			for got := range names {
 				t.Errorf("%s", got)
 			}
@@ -97,7 +97,7 @@ func TestLocks_ManyPages_YieldsAll(t *testing.T) {
 	})
 }
 
-func TestElections_Refused_EndWithError(t *testing.T) {
+func TestElections_Rejected_YieldsError(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		done := make(chan int)
 		go func() {
@@ -118,7 +118,7 @@ func TestElections_Refused_EndWithError(t *testing.T) {
 
 func TestForceRelease_TokenAndReason_AreSent(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		got, c := asked(t, s, "DELETE /v1/locks/nightly/holders/17",
+		got, c := runWithResponse(t, s, "DELETE /v1/locks/nightly/holders/17",
 			`{"name":"nightly","state":"forced","owner":"web-0","token":17,"free_in_ms":8000}`,
 			func() (*api.Forced, error) {
 				return New(s.Client()).ForceRelease(background, client.KindLock, "nightly", 17, "stuck since noon", true)
@@ -131,9 +131,9 @@ func TestForceRelease_TokenAndReason_AreSent(t *testing.T) {
 	})
 }
 
-func TestGetJSON_AnyPath_ReturnsAnswerUnchanged(t *testing.T) {
+func TestGetJSON_AnyPath_ReturnsRawResponse(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		got, _ := asked(t, s, "GET /v1/leases/x", `{"a": 1}`, func() (json.RawMessage, error) {
+		got, _ := runWithResponse(t, s, "GET /v1/leases/x", `{"a": 1}`, func() (json.RawMessage, error) {
 			return New(s.Client()).GetJSON(background, "/v1/leases/x", nil)
 		})
 		if string(got) != "{\"a\": 1}" {
@@ -142,9 +142,9 @@ func TestGetJSON_AnyPath_ReturnsAnswerUnchanged(t *testing.T) {
 	})
 }
 
-func TestChangeLimits_SomeGiven_SendsThese(t *testing.T) {
+func TestChangeLimits_SendsOnlyNonzeroLimits(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		_, c := asked(t, s, "PUT /v1/cluster/limits", `{"max_leases":5,"max_state_mib":9,"min_ttl_ms":1000}`, func() (*api.Limits, error) {
+		_, c := runWithResponse(t, s, "PUT /v1/cluster/limits", `{"max_leases":5,"max_state_mib":9,"min_ttl_ms":1000}`, func() (*api.Limits, error) {
 			return New(s.Client()).ChangeLimits(background, api.Limits{MaxLeases: 5, MinTTL: 1000})
 		})
 		if v := c.Values; len(v) != 2 || v.Get("max_leases") != "5" || v.Get("min_ttl") != "1s" {
@@ -153,7 +153,7 @@ func TestChangeLimits_SomeGiven_SendsThese(t *testing.T) {
 	})
 }
 
-func TestRemoveMember_Unanswered_IsRepeated(t *testing.T) {
+func TestRemoveMember_NoResponse_IsRetried(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		type result struct {
 			removed *api.Removed

@@ -15,21 +15,20 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// EventsOptions select events.
+// EventsOptions filters the events returned by [Admin.Events].
 type EventsOptions struct {
-	Kind   client.Kind // "": both
+	Kind   client.Kind // empty means both locks and elections
 	Prefix string      // only names with this prefix
-	After  string      // the ID of an [Event]: continue after it, if it is still remembered
+	After  string      // resume after the [Event] with this ID, if it is still retained
 }
 
-// Event is a change of a lock or an election. If its type is "state", it contains the current state
-// instead.
+// Event is a change to a lock or election. An event of type "state" instead carries a snapshot of the current state.
 type Event struct {
 	api.ChangeEvent
 
-	// Fields of "state". This event comes first, and again if missed events are no longer
-	// remembered: discard the earlier state. It may come in several parts with the same Index. More
-	// is true in all but the last part. A part with another Index begins a new state.
+	// The following fields are set for "state" events. A snapshot is sent first, and again whenever missed events are
+	// no longer retained, in which case it replaces all earlier state. It may be split into several events with the
+	// same Index, and More is true in all but the last. An event with a different Index starts a new snapshot.
 	Index     uint64         `json:"index"`
 	Locks     []api.Lock     `json:"locks"`
 	Elections []api.Election `json:"elections"`
@@ -52,21 +51,21 @@ func (e *Event) UnmarshalJSON(text []byte) error {
 
 // Timing of the event stream.
 const (
-	longestSilence = 40 * time.Second // the sidecar sends alive every 15 s
-	reopenAfter    = time.Second
+	streamIdleTimeout = 40 * time.Second // the sidecar sends a keepalive every 15 s
+	reconnectBackoff  = time.Second
 )
 
-// Events yields the current state and then all changes, in order. It continues through outages
-// without gaps or duplicates. It ends with ctx, without an error. A refusal that a retry cannot fix
-// is yielded as an error and ends the sequence.
+// Events returns an iterator that yields the current state and then every change, in order. It resumes after outages
+// without gaps or duplicates, and stops without an error when ctx is done. If a request fails with a non-retryable
+// error, it yields that error and stops.
 //
-// Process events promptly. A sidecar does not wait for slow readers, and sends a new state in place
-// of events that are no longer remembered.
+// Process events promptly. The sidecar does not wait for slow readers; if the events that a reader missed are no
+// longer retained, it sends a new snapshot instead.
 func (a *Admin) Events(ctx context.Context, o EventsOptions) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		o := o // the sequence may be used again
+		o := o // the iterator may be reused
 		for {
-			more, err := a.follow(ctx, &o, yield)
+			more, err := a.streamEvents(ctx, &o, yield)
 			switch {
 			case ctx.Err() != nil || !more:
 				return
@@ -75,28 +74,27 @@ func (a *Admin) Events(ctx context.Context, o EventsOptions) iter.Seq2[Event, er
 				return
 			}
 			select {
-			case <-time.After(reopenAfter):
+			case <-time.After(reconnectBackoff):
 			case <-ctx.Done():
 			}
 		}
 	}
 }
 
-// follow yields the events of one stream. It returns whether the caller of [Admin.Events] wants
-// more, and an error if another stream would fail, too. o.After becomes the position at which that
-// continues.
-func (a *Admin) follow(ctx context.Context, o *EventsOptions, yield func(Event, error) bool) (more bool, err error) {
+// streamEvents yields the events from one connection. It reports whether the caller of [Admin.Events] wants more, and
+// returns an error only if reconnecting would not help. It advances o.After to the position from which to resume.
+func (a *Admin) streamEvents(ctx context.Context, o *EventsOptions, yield func(Event, error) bool) (more bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(longestSilence, cancel)
-	defer silence.Stop()
+	idleTimer := time.AfterFunc(streamIdleTimeout, cancel)
+	defer idleTimer.Stop()
 	body, stream := io.Pipe()
 	defer body.Close()
-	query := parameters("kind", string(o.Kind), "prefix", o.Prefix, "after", o.After)
+	query := buildParams("kind", string(o.Kind), "prefix", o.Prefix, "after", o.After)
 	go func() { stream.CloseWithError(a.c.Call(ctx, http.MethodGet, "/v1/events", query, stream)) }()
-	for lines := json.NewDecoder(body); ; {
+	for dec := json.NewDecoder(body); ; {
 		var e Event
-		switch err := lines.Decode(&e); {
+		switch err := dec.Decode(&e); {
 		case err == nil:
 		case ctx.Err() != nil, errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, client.ErrUnavailable):
 			return true, nil
@@ -105,13 +103,13 @@ func (a *Admin) follow(ctx context.Context, o *EventsOptions, yield func(Event, 
 		default:
 			return true, err
 		}
-		silence.Stop() // the caller may take its time
-		// Parts of a state have no ID except for the last: a stream that breaks between them must
-		// begin with a new state.
+		idleTimer.Stop() // time spent in yield is not idle time
+		// Only the last part of a snapshot has an ID, so a stream that breaks between parts restarts with a new
+		// snapshot.
 		o.After = e.ID
 		if e.Event != "alive" && !yield(e, nil) {
 			return false, nil
 		}
-		silence.Reset(longestSilence)
+		idleTimer.Reset(streamIdleTimeout)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/fakesidecar"
 )
 
-// followed runs Events and notes what it yields.
-func followed(c *client.Client, o EventsOptions) (seen *[]string, stop func()) {
+// collectEvents runs Events in the background and records what it yields.
+func collectEvents(c *client.Client, o EventsOptions) (seen *[]string, stop func()) {
 	ctx, cancel := context.WithCancel(background)
 	done := make(chan struct{})
 	seen = new([]string)
@@ -35,9 +35,9 @@ const (
 	events = "GET /v1/events"
 )
 
-func TestEvents_StreamBreaks_ContinuesWhereItBroke(t *testing.T) {
+func TestEvents_StreamBreaks_ResumesAfterLastEvent(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		seen, stop := followed(s.Client(), EventsOptions{Kind: client.KindLock, Prefix: "n", After: "3.0"})
+		seen, stop := collectEvents(s.Client(), EventsOptions{Kind: client.KindLock, Prefix: "n", After: "3.0"})
 		c := s.Next(events)
 		if v := c.Values; v.Get("kind") != "lock" || v.Get("prefix") != "n" || v.Get("after") != "3.0" {
 			t.Errorf("asked with %v", v)
@@ -56,8 +56,7 @@ func TestEvents_StreamBreaks_ContinuesWhereItBroke(t *testing.T) {
 		if c.Values.Get("after") != "20.0" {
 			t.Errorf("continues after %s", c.Values.Get("after"))
 		}
-		// A new state that breaks off in its midst has made void what was known: all is asked for
-		// anew.
+		// A partial snapshot invalidates the earlier state, so the client requests a complete new snapshot.
 		c.Say(`{"event":"state","index":30,"locks":[],"elections":[],"more":true}`)
 		c.Break()
 		c = s.Next(events)
@@ -77,7 +76,7 @@ func TestEvents_StreamBreaks_ContinuesWhereItBroke(t *testing.T) {
 	})
 }
 
-func TestEvents_Line_IsKeptAsItCame(t *testing.T) {
+func TestEvents_Raw_PreservesOriginalJSON(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got := make(chan Event, 1)
 		go func() {
@@ -98,25 +97,25 @@ func TestEvents_Line_IsKeptAsItCame(t *testing.T) {
 	})
 }
 
-func TestEvents_Silence_OpensAnotherStream(t *testing.T) {
+func TestEvents_IdleTimeout_Reconnects(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		_, stop := followed(s.Client(), EventsOptions{})
+		_, stop := collectEvents(s.Client(), EventsOptions{})
 		defer stop()
 		began := time.Now()
 		first := s.Next(events)
 		first.Say(`{"event":"alive","id":"1.0"}`)
 		again := s.Next(events)
-		if took := time.Since(began); took < longestSilence || took > longestSilence+5*time.Second || !first.Gone() ||
+		if took := time.Since(began); took < streamIdleTimeout || took > streamIdleTimeout+5*time.Second || !first.Gone() ||
 			again.Values.Get("after") != "1.0" {
 			t.Errorf("after %s, closed: %v, continues after %s", took, first.Gone(), again.Values.Get("after"))
 		}
 	})
 }
 
-func TestEvents_OutageAtFirst_GoesOn(t *testing.T) {
+func TestEvents_InitialOutage_Retries(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		s.Down.Store(true)
-		seen, stop := followed(s.Client(), EventsOptions{})
+		seen, stop := collectEvents(s.Client(), EventsOptions{})
 		time.Sleep(5 * time.Minute)
 		s.Down.Store(false)
 		s.Next(events).Say(`{"event":"state","id":"7.0","index":7,"locks":[],"elections":[],"more":false}`)
@@ -127,7 +126,7 @@ func TestEvents_OutageAtFirst_GoesOn(t *testing.T) {
 	})
 }
 
-func TestEvents_Refused_EndWithError(t *testing.T) {
+func TestEvents_Rejected_YieldsError(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		for want, refuse := range map[error]func(*fakesidecar.Call){
 			client.ErrInvalid:     func(c *fakesidecar.Call) { c.Refuse(400, "invalid_request") },
@@ -140,7 +139,7 @@ func TestEvents_Refused_EndWithError(t *testing.T) {
 					got = append(got, err)
 				}
 			}()
-			s.Next(events).Refuse(429, "sidecar_full") // not the last word
+			s.Next(events).Refuse(429, "sidecar_full") // retryable
 			refuse(s.Next(events))
 			<-done
 			if len(got) != 1 || !errors.Is(got[0], want) {

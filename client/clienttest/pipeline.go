@@ -10,168 +10,168 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// conn is one POST /v1/pipeline. Its fields are guarded by group.mu.
-type conn struct {
-	s     *Sidecar
-	lines []any         // to send
-	wake  chan struct{} // has a value when there are lines
-	over  chan struct{} // closed when the sidecar has stopped
+// pipelineConn is the server side of one POST /v1/pipeline. Its fields are guarded by cluster.mu.
+type pipelineConn struct {
+	sidecar *Sidecar
+	outbox  []any         // messages waiting to be sent
+	wake    chan struct{} // signaled when outbox is not empty
+	stopped chan struct{} // closed when the sidecar has stopped
 }
 
-func (c *conn) say(line any) {
-	c.lines = append(c.lines, line)
+func (c *pipelineConn) send(line any) {
+	c.outbox = append(c.outbox, line)
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (c *conn) stop() {
-	delete(c.s.group.conns, c)
-	close(c.over)
+func (c *pipelineConn) stop() {
+	delete(c.sidecar.cluster.conns, c)
+	close(c.stopped)
 }
 
-// pipeline serves a connection until its client closes it, and then releases what it holds.
-func (s *Sidecar) pipeline(w http.ResponseWriter, r *http.Request) {
-	g, c := s.group, &conn{s: s, wake: make(chan struct{}, 1), over: make(chan struct{})}
+// handlePipeline serves a pipeline until the client closes it, and then releases its claims.
+func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
+	g, c := s.cluster, &pipelineConn{sidecar: s, wake: make(chan struct{}, 1), stopped: make(chan struct{})}
 	control := http.NewResponseController(w)
 	_ = control.EnableFullDuplex()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	_ = control.Flush()
-	g.change(func() { g.conns[c] = struct{}{} })
+	g.update(func() { g.conns[c] = struct{}{} })
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
-		for calls := json.NewDecoder(r.Body); ; {
-			var call api.PipelineCall
-			if calls.Decode(&call) != nil || !s.await() {
+		for dec := json.NewDecoder(r.Body); ; {
+			var req api.PipelineCall
+			if dec.Decode(&req) != nil || !s.waitUntilResponsive() {
 				return
 			}
-			g.change(func() { c.take(&call) })
+			g.update(func() { c.handleRequest(&req) })
 		}
 	}()
-	for lines := json.NewEncoder(w); ; {
+	for enc := json.NewEncoder(w); ; {
 		select {
 		case <-c.wake:
-			s.await()
+			s.waitUntilResponsive()
 			g.mu.Lock()
-			all := c.lines
-			c.lines = nil
+			pending := c.outbox
+			c.outbox = nil
 			g.mu.Unlock()
-			for _, line := range all {
-				_ = lines.Encode(line) // the end of the connection shows in closed
+			for _, line := range pending {
+				_ = enc.Encode(line) // a broken connection is detected through closed
 			}
 			_ = control.Flush()
 		case <-closed:
-			s.await()
-			g.change(c.close)
+			s.waitUntilResponsive()
+			g.update(c.close)
 			return
-		case <-c.over:
+		case <-c.stopped:
 			panic(http.ErrAbortHandler)
 		}
 	}
 }
 
-// close releases what the connection has kept.
-func (c *conn) close() {
-	g := c.s.group
+// close releases all claims that are attached to the connection.
+func (c *pipelineConn) close() {
+	g := c.sidecar.cluster
 	delete(g.conns, c)
-	for _, p := range append([]*place(nil), g.places...) {
+	for _, p := range append([]*claim(nil), g.claims...) {
 		if p.conn == c {
-			g.remove(p, "disconnected")
+			g.removeClaim(p, "disconnected")
 		}
 	}
 }
 
-// take answers a call.
-func (c *conn) take(call *api.PipelineCall) {
-	g, p := c.s.group, c.s.group.find(call.Lease)
-	switch call.Do {
+// handleRequest handles one pipeline request.
+func (c *pipelineConn) handleRequest(req *api.PipelineCall) {
+	g, p := c.sidecar.cluster, c.sidecar.cluster.findClaim(req.Lease)
+	switch req.Do {
 	case "alive":
-		alive := &api.PipelineAlive{ID: call.ID, Status: http.StatusOK, Holds: []api.PipelineValid{}}
-		for _, p := range g.places {
+		alive := &api.PipelineAlive{ID: req.ID, Status: http.StatusOK, Holds: []api.PipelineValid{}}
+		for _, p := range g.claims {
 			if p.conn == c && p.token != 0 && !p.forced {
-				alive.Holds = append(alive.Holds, api.PipelineValid{ValidFor: p.validFor(), Calls: []uint64{p.call.ID}})
+				alive.Holds = append(alive.Holds, api.PipelineValid{ValidFor: p.validFor(), Calls: []uint64{p.req.ID}})
 			}
 		}
-		c.say(alive)
+		c.send(alive)
 	case "cancel":
-		for _, p := range g.places {
-			if p.conn == c && p.call.ID == call.Call {
-				g.remove(p, "disconnected")
+		for _, p := range g.claims {
+			if p.conn == c && p.req.ID == req.Call {
+				g.removeClaim(p, "disconnected")
 				break
 			}
 		}
-		c.say(&api.PipelineCancelled{ID: call.ID, Status: http.StatusOK, Found: true})
+		c.send(&api.PipelineCancelled{ID: req.ID, Status: http.StatusOK, Found: true})
 	case "release":
 		exit := ""
-		if call.Exit != nil {
-			exit = strconv.Itoa(*call.Exit)
+		if req.Exit != nil {
+			exit = strconv.Itoa(*req.Exit)
 		}
-		if refused := g.release(call.Lease, exit, call.Unused); refused != nil {
-			c.refuse(call.ID, refused)
+		if prob := g.release(req.Lease, exit, req.Unused); prob != nil {
+			c.reject(req.ID, prob)
 			return
 		}
-		c.say(&api.PipelineReleased{ID: call.ID, Status: http.StatusOK, Released: api.Released{Name: call.Name, State: "released"}})
+		c.send(&api.PipelineReleased{ID: req.ID, Status: http.StatusOK, Released: api.Released{Name: req.Name, State: "released"}})
 	case "renew", "resume", "hold":
 		switch {
-		case p != nil && (p.token != 0 || call.Do == "hold"):
-			c.keep(p, call)
-		case call.Do == "hold" && g.ended[call.Lease] == "":
-			c.hold(call)
+		case p != nil && (p.token != 0 || req.Do == "hold"):
+			c.renewClaim(p, req)
+		case req.Do == "hold" && g.tombstones[req.Lease] == "":
+			c.addClaim(req)
 		default:
-			c.refuse(call.ID, g.leaseEnded(call.Lease))
+			c.reject(req.ID, g.leaseEndedProblem(req.Lease))
 		}
 	default:
-		c.refuse(call.ID, problem(http.StatusBadRequest, api.InvalidRequest, "clienttest does not "+call.Do))
+		c.reject(req.ID, newProblem(http.StatusBadRequest, api.InvalidRequest, "clienttest does not "+req.Do))
 	}
 }
 
-func (c *conn) refuse(id uint64, p *api.Problem) {
-	c.say(&api.PipelineProblem{ID: id, Status: p.Status, Problem: *p})
+func (c *pipelineConn) reject(id uint64, p *api.Problem) {
+	c.send(&api.PipelineProblem{ID: id, Status: p.Status, Problem: *p})
 }
 
-// keep renews a place. Unless the call is renew, this connection keeps it from now on.
-func (c *conn) keep(p *place, call *api.PipelineCall) {
-	if call.Do == "renew" {
-		answer := p.grant(http.StatusOK)
-		answer.ID = call.ID
-		c.say(answer)
+// renewClaim renews a claim. Unless the operation is renew, it also attaches the claim to this connection.
+func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineCall) {
+	if req.Do == "renew" {
+		resp := p.grantMessage(http.StatusOK)
+		resp.ID = req.ID
+		c.send(resp)
 		return
 	}
-	p.conn, p.call.ID, p.position = c, call.ID, 0
+	p.conn, p.req.ID, p.position = c, req.ID, 0
 	if !p.forced {
-		p.until = time.Time{}
+		p.expiresAt = time.Time{}
 	}
 	if p.token != 0 {
-		c.say(p.grant(http.StatusOK))
+		c.send(p.grantMessage(http.StatusOK))
 	}
 }
 
-// hold adds a place. The change that follows grants it, or says its position.
-func (c *conn) hold(call *api.PipelineCall) {
-	g, p := c.s.group, &place{call: *call, conn: c, names: call.Names, ttl: 15 * time.Second}
+// addClaim enqueues a claim. The enclosing [cluster.update] then grants it or reports its position.
+func (c *pipelineConn) addClaim(req *api.PipelineCall) {
+	g, p := c.sidecar.cluster, &claim{req: *req, conn: c, names: req.Names, ttl: 15 * time.Second}
 	if len(p.names) == 0 {
-		p.names = []string{call.Name}
+		p.names = []string{req.Name}
 	}
-	if call.TTL != "" {
-		p.ttl, _ = time.ParseDuration(call.TTL)
+	if req.TTL != "" {
+		p.ttl, _ = time.ParseDuration(req.TTL)
 	}
-	p.call.Kind = cmp.Or(call.Kind, "lock")
-	g.places = append(g.places, p)
-	g.note(p)
-	if call.Wait == "" {
+	p.req.Kind = cmp.Or(req.Kind, "lock")
+	g.claims = append(g.claims, p)
+	g.bumpIndex(p)
+	if req.Wait == "" {
 		return
 	}
-	wait, _ := time.ParseDuration(call.Wait)
-	if wait == 0 && !g.admits(len(g.places)-1) {
-		g.giveUp(p, http.StatusLocked, api.LockHeld)
+	wait, _ := time.ParseDuration(req.Wait)
+	if wait == 0 && !g.canGrant(len(g.claims)-1) {
+		g.rejectWaiter(p, http.StatusLocked, api.LockHeld)
 		return
 	}
 	time.AfterFunc(wait, func() {
-		g.change(func() {
-			if p.token == 0 && g.find(call.Lease) == p {
-				g.giveUp(p, http.StatusLocked, api.WaitTimeout)
+		g.update(func() {
+			if p.token == 0 && g.findClaim(req.Lease) == p {
+				g.rejectWaiter(p, http.StatusLocked, api.WaitTimeout)
 			}
 		})
 	})

@@ -1,12 +1,12 @@
-// Package clienttest has a sidecar in memory, for tests of programs that use package client. It needs
-// no process and no port, and works in the fake time of testing/synctest:
+// Package clienttest provides an in-memory sidecar for testing programs that use package client. It needs no process
+// or network port, and works with the fake clock of testing/synctest:
 //
 //	func TestBill(t *testing.T) {
 //		s := clienttest.New(t)
 //		err := bill(t.Context(), s.Client(), "order-17")
 //
-// Its locks and elections behave like those of a real group. To test what goes wrong, take the lock with
-// another client of the sidecar, or call [Sidecar.ForceRelease], [Sidecar.Stop] or [Sidecar.Hang].
+// Its locks and elections behave like those of a real cluster. To test contention and failures, acquire the lock with
+// a second client, or call [Sidecar.ForceRelease], [Sidecar.Stop] or [Sidecar.Hang].
 package clienttest
 
 import (
@@ -24,30 +24,31 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// Sidecar has the calls that package client makes. As an [http.Handler], it also serves programs in other
-// languages, with httptest.NewServer. Its methods may be called concurrently.
+// Sidecar is an in-memory implementation of the endpoints that package client uses. It implements [http.Handler], so
+// it can also serve programs in other languages through httptest.NewServer. It is safe for concurrent use by multiple
+// goroutines.
 type Sidecar struct {
-	t     testing.TB
-	group *group
-	conns chan net.Conn
-	over  chan struct{} // closed at the end of the test
+	t       testing.TB
+	cluster *cluster
+	conns   chan net.Conn
+	closed  chan struct{} // closed when the test finishes
 
-	// Guarded by group.mu:
-	down  bool
-	going chan struct{} // closed while the sidecar does not hang
+	// The remaining fields are guarded by cluster.mu.
+	stopped    bool
+	responsive chan struct{} // closed unless the sidecar is hung
 }
 
-// New returns a sidecar that is alone in its group. It ends with the test.
-func New(t testing.TB) *Sidecar { return newSidecar(t, newGroup()) }
+// New returns the only sidecar of a new cluster. It is shut down when the test finishes.
+func New(t testing.TB) *Sidecar { return newSidecar(t, newCluster()) }
 
-// Beside returns another sidecar of the same group. It still grants locks when this one is stopped.
-func (s *Sidecar) Beside() *Sidecar { return newSidecar(s.t, s.group) }
+// Beside returns an additional sidecar in the same cluster. It continues to grant locks while s is stopped.
+func (s *Sidecar) Beside() *Sidecar { return newSidecar(s.t, s.cluster) }
 
-func newSidecar(t testing.TB, g *group) *Sidecar {
-	s := &Sidecar{t: t, group: g, conns: make(chan net.Conn), over: make(chan struct{}), going: make(chan struct{})}
-	close(s.going)
+func newSidecar(t testing.TB, g *cluster) *Sidecar {
+	s := &Sidecar{t: t, cluster: g, conns: make(chan net.Conn), closed: make(chan struct{}), responsive: make(chan struct{})}
+	close(s.responsive)
 	server := &http.Server{Handler: s}
-	go func() { _ = server.Serve(listener{s}) }()
+	go func() { _ = server.Serve(memListener{s}) }()
 	t.Cleanup(func() {
 		s.Start()
 		_ = server.Close()
@@ -55,8 +56,8 @@ func newSidecar(t testing.TB, g *group) *Sidecar {
 	return s
 }
 
-// Client returns a client of the sidecar. It is closed at the end of the test, which fails if the program has
-// not released all locks.
+// Client returns a new client for the sidecar. The client is closed when the test finishes, and the test fails if any
+// of its locks have not been released.
 func (s *Sidecar) Client(options ...client.Option) *client.Client {
 	s.t.Helper()
 	c, err := client.New("http://localhost", append([]client.Option{
@@ -72,97 +73,97 @@ func (s *Sidecar) Client(options ...client.Option) *client.Client {
 	return c
 }
 
-// ForceRelease ends the present grants of a lock or an election, as an administrator can. Their contexts
-// end at once. Others get the lock when its holder has released it, or after the TTL.
+// ForceRelease revokes the current grants of a lock or election, as an administrator would. Their contexts are
+// canceled immediately. Other clients can acquire the lock once its holder has released it or the TTL has expired.
 func (s *Sidecar) ForceRelease(name string) {
-	s.group.change(func() {
-		for _, p := range s.group.places {
-			if p.token != 0 && p.has(name) && !p.forced {
-				p.forced, p.until = true, time.Now().Add(p.ttl)
-				s.group.note(p)
-				p.say(&api.PipelineEvent{ID: p.call.ID, Event: "lost", Reason: "forced"})
+	s.cluster.update(func() {
+		for _, p := range s.cluster.claims {
+			if p.token != 0 && p.covers(name) && !p.forced {
+				p.forced, p.expiresAt = true, time.Now().Add(p.ttl)
+				s.cluster.bumpIndex(p)
+				p.send(&api.PipelineEvent{ID: p.req.ID, Event: "lost", Reason: "forced"})
 			}
 		}
 	})
 }
 
-// Stop stops the sidecar, as kill -9 does. Its clients keep their locks until their TTL ends, and longer if
-// [Sidecar.Start] is called before.
+// Stop simulates killing the sidecar with SIGKILL. Its clients keep their locks until the TTL expires, or longer if
+// [Sidecar.Start] is called before then.
 func (s *Sidecar) Stop() {
-	s.group.change(func() {
-		s.down = true
-		s.group.leave(s, func(p *place) { p.conn = nil })
-		for c := range s.group.conns {
-			if c.s == s {
+	s.cluster.update(func() {
+		s.stopped = true
+		s.cluster.stopRenewals(s, func(p *claim) { p.conn = nil })
+		for c := range s.cluster.conns {
+			if c.sidecar == s {
 				c.stop()
 			}
 		}
 	})
 }
 
-// Hang makes the sidecar do nothing, not even renew locks. Its connections stay open.
+// Hang freezes the sidecar. Its connections stay open, but it neither responds to requests nor renews locks.
 func (s *Sidecar) Hang() {
-	s.group.change(func() {
+	s.cluster.update(func() {
 		select {
-		case <-s.going:
-			s.going = make(chan struct{})
-			s.group.leave(s, func(*place) {})
-		default: // it hangs already
+		case <-s.responsive:
+			s.responsive = make(chan struct{})
+			s.cluster.stopRenewals(s, func(*claim) {})
+		default: // already hung
 		}
 	})
 }
 
-// Start undoes Stop and Hang.
+// Start restores the sidecar after [Sidecar.Stop] or [Sidecar.Hang].
 func (s *Sidecar) Start() {
-	s.group.change(func() {
-		s.down = false
+	s.cluster.update(func() {
+		s.stopped = false
 		select {
-		case <-s.going:
+		case <-s.responsive:
 			return
 		default:
 		}
-		close(s.going)
-		for _, p := range s.group.places {
-			if p.conn != nil && p.conn.s == s && !p.forced {
-				p.until = time.Time{}
+		close(s.responsive)
+		for _, p := range s.cluster.claims {
+			if p.conn != nil && p.conn.sidecar == s && !p.forced {
+				p.expiresAt = time.Time{}
 			}
 		}
 	})
 }
 
-// await returns when the sidecar does not hang, and whether it runs.
-func (s *Sidecar) await() bool {
-	s.group.mu.Lock()
-	going := s.going
-	s.group.mu.Unlock()
-	<-going
-	s.group.mu.Lock()
-	defer s.group.mu.Unlock()
-	return !s.down
+// waitUntilResponsive blocks while the sidecar is hung, and then reports whether it is running.
+func (s *Sidecar) waitUntilResponsive() bool {
+	s.cluster.mu.Lock()
+	responsive := s.responsive
+	s.cluster.mu.Unlock()
+	<-responsive
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	return !s.stopped
 }
 
 // ServeHTTP implements [http.Handler].
 func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !s.await() {
+	if !s.waitUntilResponsive() {
 		panic(http.ErrAbortHandler)
 	}
 	routes := http.NewServeMux()
-	routes.HandleFunc("POST /v1/pipeline", s.pipeline)
-	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) { s.read(w, r, s.group.lock) })
-	routes.HandleFunc("GET /v1/elections/{name}", func(w http.ResponseWriter, r *http.Request) { s.read(w, r, s.group.election) })
-	routes.HandleFunc("PUT /v1/elections/{name}", s.setValue)
-	routes.HandleFunc("GET /v1/values", s.listValues)
-	routes.HandleFunc("GET /v1/values/{name}", s.getValue)
-	routes.HandleFunc("PUT /v1/values/{name}", s.store)
-	routes.HandleFunc("DELETE /v1/values/{name}", s.store)
-	routes.HandleFunc("DELETE /v1/{kind}/{name}", s.release)
+	routes.HandleFunc("POST /v1/pipeline", s.handlePipeline)
+	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleRead(w, r, s.cluster.lockState) })
+	routes.HandleFunc("GET /v1/elections/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleRead(w, r, s.cluster.electionState) })
+	routes.HandleFunc("PUT /v1/elections/{name}", s.handleSetValue)
+	routes.HandleFunc("GET /v1/values", s.handleListValues)
+	routes.HandleFunc("GET /v1/values/{name}", s.handleGetValue)
+	routes.HandleFunc("PUT /v1/values/{name}", s.handleWriteValue)
+	routes.HandleFunc("DELETE /v1/values/{name}", s.handleWriteValue)
+	routes.HandleFunc("DELETE /v1/{kind}/{name}", s.handleRelease)
 	routes.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		answer(w, http.StatusNotFound, problem(http.StatusNotFound, "not_found", "clienttest has no "+r.Method+" "+r.URL.Path))
+		writeJSON(w, http.StatusNotFound, newProblem(http.StatusNotFound, "not_found", "clienttest has no "+r.Method+" "+r.URL.Path))
 	})
 	routes.ServeHTTP(w, r)
 }
 
-func answer(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	if status >= http.StatusBadRequest {
 		w.Header().Set("Content-Type", "application/problem+json")
@@ -171,29 +172,30 @@ func answer(w http.ResponseWriter, status int, body any) {
 	_ = json.NewEncoder(w).Encode(body)
 }
 
-func problem(status int, code, detail string) *api.Problem {
+func newProblem(status int, code, detail string) *api.Problem {
 	return &api.Problem{Status: status, Code: code, Title: http.StatusText(status), Detail: detail,
 		Retryable: status == http.StatusLocked}
 }
 
-// read answers with the state of a name, with index and wait when that differs.
-func (s *Sidecar) read(w http.ResponseWriter, r *http.Request, state func(name string) (any, uint64)) {
+// handleRead responds with the state of a resource. If the request has index and wait parameters, it blocks until the
+// index changes or the wait elapses.
+func (s *Sidecar) handleRead(w http.ResponseWriter, r *http.Request, state func(name string) (any, uint64)) {
 	wait, _ := time.ParseDuration(r.FormValue("wait"))
 	known, _ := strconv.ParseUint(r.FormValue("index"), 10, 64)
-	late := time.NewTimer(wait)
-	defer late.Stop()
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
 	for {
-		s.group.mu.Lock()
-		now, index := state(r.PathValue("name"))
-		changed := s.group.changed
-		s.group.mu.Unlock()
+		s.cluster.mu.Lock()
+		current, index := state(r.PathValue("name"))
+		changed := s.cluster.changed
+		s.cluster.mu.Unlock()
 		if index != known || wait == 0 {
-			answer(w, http.StatusOK, now)
+			writeJSON(w, http.StatusOK, current)
 			return
 		}
 		select {
 		case <-changed:
-		case <-late.C:
+		case <-timer.C:
 			wait = 0
 		case <-r.Context().Done():
 			return
@@ -201,67 +203,67 @@ func (s *Sidecar) read(w http.ResponseWriter, r *http.Request, state func(name s
 	}
 }
 
-func (s *Sidecar) setValue(w http.ResponseWriter, r *http.Request) {
-	s.group.change(func() {
-		p := s.group.find(leaseOf(r))
+func (s *Sidecar) handleSetValue(w http.ResponseWriter, r *http.Request) {
+	s.cluster.update(func() {
+		p := s.cluster.findClaim(leaseFromRequest(r))
 		if p == nil {
-			answer(w, http.StatusGone, s.group.leaseEnded(leaseOf(r)))
+			writeJSON(w, http.StatusGone, s.cluster.leaseEndedProblem(leaseFromRequest(r)))
 			return
 		}
-		p.call.Value = r.FormValue("value")
-		s.group.note(p)
+		p.req.Value = r.FormValue("value")
+		s.cluster.bumpIndex(p)
 		state := "standby"
 		if p.token != 0 {
 			state = "leading"
 		}
-		answer(w, http.StatusOK, &api.Candidacy{Name: p.names[0], State: state, Lease: p.call.Lease, Owner: p.call.Owner,
-			Value: p.call.Value, Token: &p.token, TTL: api.MillisecondsOf(p.ttl), ValidFor: p.validFor()})
+		writeJSON(w, http.StatusOK, &api.Candidacy{Name: p.names[0], State: state, Lease: p.req.Lease, Owner: p.req.Owner,
+			Value: p.req.Value, Token: &p.token, TTL: api.MillisecondsOf(p.ttl), ValidFor: p.validFor()})
 	})
 }
 
-func leaseOf(r *http.Request) string {
+func leaseFromRequest(r *http.Request) string {
 	return cmp.Or(r.Header.Get("Sidelock-Lease"), r.FormValue("lease"))
 }
 
-func (s *Sidecar) release(w http.ResponseWriter, r *http.Request) {
-	s.group.change(func() {
-		if refused := s.group.release(leaseOf(r), r.FormValue("exit"), r.FormValue("unused") == "true"); refused != nil {
-			answer(w, refused.Status, refused)
+func (s *Sidecar) handleRelease(w http.ResponseWriter, r *http.Request) {
+	s.cluster.update(func() {
+		if prob := s.cluster.release(leaseFromRequest(r), r.FormValue("exit"), r.FormValue("unused") == "true"); prob != nil {
+			writeJSON(w, prob.Status, prob)
 			return
 		}
-		answer(w, http.StatusOK, &api.Released{Name: r.PathValue("name"), State: "released"})
+		writeJSON(w, http.StatusOK, &api.Released{Name: r.PathValue("name"), State: "released"})
 	})
 }
 
-// listener takes the connections of the sidecar's clients.
-type listener struct{ *Sidecar }
+// memListener accepts the in-memory connections of the sidecar's clients.
+type memListener struct{ *Sidecar }
 
-func (l listener) Accept() (net.Conn, error) {
+func (l memListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
 		return c, nil
-	case <-l.over:
+	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
-func (l listener) Close() error   { close(l.over); return nil }
-func (l listener) Addr() net.Addr { return &net.UnixAddr{Name: "clienttest"} }
+func (l memListener) Close() error   { close(l.closed); return nil }
+func (l memListener) Addr() net.Addr { return &net.UnixAddr{Name: "clienttest"} }
 
 var errStopped = errors.New("the sidecar of the test is stopped")
 
 func (s *Sidecar) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	s.group.mu.Lock()
-	down := s.down
-	s.group.mu.Unlock()
-	if down {
+	s.cluster.mu.Lock()
+	stopped := s.stopped
+	s.cluster.mu.Unlock()
+	if stopped {
 		return nil, &net.OpError{Op: "dial", Net: "clienttest", Err: errStopped}
 	}
-	near, far := net.Pipe()
+	clientConn, serverConn := net.Pipe()
 	select {
-	case s.conns <- far:
-		return near, nil
-	case <-s.over:
+	case s.conns <- serverConn:
+		return clientConn, nil
+	case <-s.closed:
 		return nil, net.ErrClosed
 	case <-ctx.Done():
 		return nil, ctx.Err()

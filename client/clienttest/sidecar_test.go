@@ -12,7 +12,7 @@ import (
 	"github.com/sidelock/sidelock/client/clienttest"
 )
 
-// bill stands for a function of an application.
+// bill represents application code under test.
 func bill(ctx context.Context, c *client.Client, order string, work time.Duration) error {
 	return c.With(ctx, order, client.LockOptions{}, func(ctx context.Context, _ *client.Lock) error {
 		select {
@@ -24,7 +24,7 @@ func bill(ctx context.Context, c *client.Client, order string, work time.Duratio
 	})
 }
 
-func TestSidecar_FakeTime_GrantsAndTakesAway(t *testing.T) {
+func TestSidecar_FakeTime_GrantsAndForceReleases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)
 		c := s.Client()
@@ -39,7 +39,7 @@ func TestSidecar_FakeTime_GrantsAndTakesAway(t *testing.T) {
 	})
 }
 
-func TestSidecar_Hangs_LockEndsForBoth(t *testing.T) {
+func TestSidecar_Hangs_LockExpiresForClientAndCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)
 		other := s.Beside().Client()
@@ -65,7 +65,7 @@ func TestSidecar_Hangs_LockEndsForBoth(t *testing.T) {
 	})
 }
 
-func TestSidecar_SeveralLocksAndLimits_AreAsInAGroup(t *testing.T) {
+func TestSidecar_MultiLockAndLimits_MatchRealCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clienttest.New(t).Client()
 		slots := client.LockOptions{Limit: 2}
@@ -95,7 +95,7 @@ func TestSidecar_SeveralLocksAndLimits_AreAsInAGroup(t *testing.T) {
 	})
 }
 
-func TestSidecar_Round_RunsUntilItIsDone(t *testing.T) {
+func TestSidecar_Round_RunsUntilDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clienttest.New(t).Client()
 		tonight := client.LockOptions{Round: "2026-12-22", Attempts: 2}
@@ -138,8 +138,8 @@ func TestSidecar_Election_IsObserved(t *testing.T) {
 	})
 }
 
-// TestSidecar_Value_IsTheNextHolders has a job that is paused at row 4. The next one goes on there.
-func TestSidecar_Value_IsTheNextHolders(t *testing.T) {
+// A job is paused at row 4, and the next holder resumes from there.
+func TestSidecar_SavedValue_IsVisibleToNextHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)
 		first, err := s.Client().Lock(t.Context(), "import", client.LockOptions{})

@@ -13,48 +13,48 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// listValues answers with all values at once.
-func (s *Sidecar) listValues(w http.ResponseWriter, r *http.Request) {
-	s.group.mu.Lock()
-	defer s.group.mu.Unlock()
-	all := &api.ValueList{Values: []api.Value{}}
-	for _, name := range slices.Sorted(maps.Keys(s.group.values)) {
+// handleListValues responds with all matching values in a single page.
+func (s *Sidecar) handleListValues(w http.ResponseWriter, r *http.Request) {
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	list := &api.ValueList{Values: []api.Value{}}
+	for _, name := range slices.Sorted(maps.Keys(s.cluster.values)) {
 		if strings.HasPrefix(name, r.FormValue("prefix")) {
-			all.Values = append(all.Values, *s.group.values[name])
+			list.Values = append(list.Values, *s.cluster.values[name])
 		}
 	}
-	answer(w, http.StatusOK, all)
+	writeJSON(w, http.StatusOK, list)
 }
 
-// getValue answers with a value, or with raw=true with its bytes.
-func (s *Sidecar) getValue(w http.ResponseWriter, r *http.Request) {
-	s.group.mu.Lock()
-	defer s.group.mu.Unlock()
-	switch v := s.group.values[r.PathValue("name")]; {
+// handleGetValue responds with a value, or with its raw bytes if raw=true.
+func (s *Sidecar) handleGetValue(w http.ResponseWriter, r *http.Request) {
+	s.cluster.mu.Lock()
+	defer s.cluster.mu.Unlock()
+	switch v := s.cluster.values[r.PathValue("name")]; {
 	case v == nil:
-		answer(w, http.StatusNotFound, problem(http.StatusNotFound, api.NoValue, ""))
+		writeJSON(w, http.StatusNotFound, newProblem(http.StatusNotFound, api.NoValue, ""))
 	case r.FormValue("raw") == "true":
 		_, _ = w.Write(v.Data())
 	default:
-		answer(w, http.StatusOK, v)
+		writeJSON(w, http.StatusOK, v)
 	}
 }
 
-// store writes the value of a lock, or deletes it.
-func (s *Sidecar) store(w http.ResponseWriter, r *http.Request) {
+// handleWriteValue writes or deletes the value of a lock.
+func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 	name, data := r.PathValue("name"), []byte(r.FormValue("value"))
 	if encoded := r.FormValue("value_base64"); encoded != "" {
-		data, _ = base64.StdEncoding.DecodeString(encoded) // as package client has encoded it
+		data, _ = base64.StdEncoding.DecodeString(encoded) // package client always sends valid base64
 	}
-	s.group.change(func() {
-		g := s.group
-		if refused := g.mayStore(name, r.FormValue("token"), r.FormValue("version")); refused != nil {
-			answer(w, refused.Status, refused)
+	s.cluster.update(func() {
+		g := s.cluster
+		if prob := g.checkWrite(name, r.FormValue("token"), r.FormValue("version")); prob != nil {
+			writeJSON(w, prob.Status, prob)
 			return
 		}
 		delete(g.values, name)
 		if r.Method == http.MethodDelete {
-			answer(w, http.StatusOK, &api.ValueDeleted{Name: name, State: "deleted"})
+			writeJSON(w, http.StatusOK, &api.ValueDeleted{Name: name, State: "deleted"})
 			return
 		}
 		g.token++
@@ -64,24 +64,24 @@ func (s *Sidecar) store(w http.ResponseWriter, r *http.Request) {
 			v.Value, v.Base64 = new(string(data)), nil
 		}
 		g.values[name] = v
-		answer(w, http.StatusOK, &api.ValueStored{Name: name, State: "stored", Version: g.token, Size: len(data)})
+		writeJSON(w, http.StatusOK, &api.ValueStored{Name: name, State: "stored", Version: g.token, Size: len(data)})
 	})
 }
 
-// mayStore refuses a write with a token or a version that is not current.
-func (g *group) mayStore(name, token, version string) *api.Problem {
-	holds := func(p *place) bool {
-		return p.has(name) && !p.forced && p.token != 0 && strconv.FormatUint(p.token, 10) == token
+// checkWrite rejects a write whose token or version is not current.
+func (g *cluster) checkWrite(name, token, version string) *api.Problem {
+	holds := func(p *claim) bool {
+		return p.covers(name) && !p.forced && p.token != 0 && strconv.FormatUint(p.token, 10) == token
 	}
-	if token != "" && !slices.ContainsFunc(g.places, holds) {
-		return problem(http.StatusPreconditionFailed, api.StaleToken, "")
+	if token != "" && !slices.ContainsFunc(g.claims, holds) {
+		return newProblem(http.StatusPreconditionFailed, api.StaleToken, "")
 	}
-	refused := problem(http.StatusPreconditionFailed, api.ValueChanged, "")
+	prob := newProblem(http.StatusPreconditionFailed, api.ValueChanged, "")
 	if v := g.values[name]; v != nil {
-		refused.Version = v.Version
+		prob.Version = v.Version
 	}
-	if version == "" || version == strconv.FormatUint(refused.Version, 10) {
+	if version == "" || version == strconv.FormatUint(prob.Version, 10) {
 		return nil
 	}
-	return refused
+	return prob
 }

@@ -1,13 +1,14 @@
-// Package elector tells a scheduler whether to run its jobs in this program.
+// Package elector runs a leader election in the background, so that a scheduler can check whether this program should
+// run its jobs.
 //
 //	e, err := elector.Start(c, "reports", "", client.HoldOptions{Grace: time.Second})
 //	…
 //	defer e.Release(context.Background())
 //	if e.IsLeader(ctx) == nil {
-//		job() // takes less time than the grace
+//		job() // must finish within the grace period
 //	}
 //
-// An [Elector] satisfies the interface Elector of gocron v2. For work that lasts as long as the
+// An [Elector] implements the Elector interface of gocron v2. For work that runs for the whole duration of a
 // leadership, use [client.Client.Campaign].
 package elector
 
@@ -22,59 +23,59 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// Elector takes part in an election until [Elector.Release], and campaigns again after each loss.
-// Its methods may be called concurrently.
+// Elector participates in an election until [Elector.Release] is called, and campaigns again whenever it loses the
+// leadership. It is safe for concurrent use by multiple goroutines.
 type Elector struct {
 	election string
 	campaign func(context.Context) (*client.Leadership, error)
 	grace    time.Duration
 
-	latest atomic.Pointer[outcome]
-	stop   context.CancelFunc
-	done   chan struct{} // closed when the last leadership has been released
-	result error         // of that release; set before done is closed
+	latest     atomic.Pointer[campaignResult]
+	stop       context.CancelFunc
+	done       chan struct{} // closed when the last leadership has been released
+	releaseErr error         // set before done is closed
 }
 
-// outcome is the result of the latest campaign.
-type outcome struct {
+// campaignResult is the result of a campaign.
+type campaignResult struct {
 	leadership *client.Leadership
 	err        error // why there is no leadership
 }
 
 var errStandby = errors.New("it has not been elected yet")
 
-// Start enters an election in the background. The parameters are those of [client.Client.Campaign].
-// Start does not wait for a sidecar: it returns an error only for invalid parameters.
+// Start enters an election in the background. Its parameters are the same as for [client.Client.Campaign]. Start does
+// not wait for a sidecar, and returns an error only if the parameters are invalid.
 func Start(c *client.Client, election, value string, o client.HoldOptions) (*Elector, error) {
 	o.Grace = cmp.Or(o.Grace, max(50*time.Millisecond, cmp.Or(o.TTL, 15*time.Second)/50))
 	ctx, stop := context.WithCancel(context.Background())
 	e := &Elector{election: election, grace: o.Grace, stop: stop, done: make(chan struct{})}
 	e.campaign = func(ctx context.Context) (*client.Leadership, error) { return c.Campaign(ctx, election, value, o) }
-	over, cancel := context.WithCancel(ctx)
+	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	if _, err := e.campaign(over); errors.Is(err, client.ErrInvalid) {
+	if _, err := e.campaign(canceled); errors.Is(err, client.ErrInvalid) {
 		stop()
 		return nil, err
 	}
-	e.latest.Store(&outcome{err: errStandby})
+	e.latest.Store(&campaignResult{err: errStandby})
 	go e.run(ctx)
 	return e, nil
 }
 
-// IsLeader returns nil if this program leads. It does not call the sidecar, so it is fast and also
-// correct during an outage. ctx is not used.
+// IsLeader returns nil if this program is the leader. It does not contact the sidecar, so it is fast and remains
+// correct during an outage. The context is ignored.
 //
-// After nil, nobody else leads for at least the grace, [client.HoldOptions].Grace. A job that takes
-// less time than that never runs on two machines at once, unless its process is paused. A longer
-// job must run under the context of [Elector.Leadership], which ends when the leadership is lost.
+// A nil result guarantees that no other program becomes the leader for at least the grace period,
+// [client.HoldOptions].Grace. A job that finishes within that time never runs on two machines concurrently, unless
+// its process is paused. A longer job must run under the context of [Elector.Leadership], which is canceled when the
+// leadership is lost.
 func (e *Elector) IsLeader(context.Context) error {
 	_, err := e.Leadership()
 	return err
 }
 
-// Leadership returns the current leadership, for a job that needs its context or its fencing token.
-// If this program does not lead, the error says why. To resign and campaign again, release the
-// leadership.
+// Leadership returns the current leadership, for jobs that need its context or fencing token. If this program is not
+// the leader, the error explains why. Releasing the returned leadership resigns and starts a new campaign.
 func (e *Elector) Leadership() (*client.Leadership, error) {
 	latest := e.latest.Load()
 	err := latest.err
@@ -87,8 +88,8 @@ func (e *Elector) Leadership() (*client.Leadership, error) {
 	return latest.leadership, nil
 }
 
-// Release leaves the election. End the jobs first: another program may lead at once. ctx and the
-// errors are the same as for [client.Lock.Release].
+// Release withdraws from the election. Stop all jobs first, because another program may become the leader
+// immediately. Release treats ctx and reports errors as [client.Lock.Release] does.
 func (e *Elector) Release(ctx context.Context) error {
 	if ctx.Err() != nil {
 		ctx = context.Background()
@@ -96,44 +97,44 @@ func (e *Elector) Release(ctx context.Context) error {
 	e.stop()
 	select {
 	case <-e.done:
-		return e.result
+		return e.releaseErr
 	case <-ctx.Done():
 		return fmt.Errorf("sidelock: release election %s: %w", e.election, context.Cause(ctx))
 	}
 }
 
-// run campaigns until ctx ends.
+// run campaigns repeatedly until ctx is done.
 func (e *Elector) run(ctx context.Context) {
 	defer close(e.done)
 	for ctx.Err() == nil {
-		e.result = nil
+		e.releaseErr = nil
 		l, err := e.campaign(ctx)
 		switch {
 		case err == nil:
-			e.latest.Store(&outcome{leadership: l})
-			e.result = e.lead(ctx, l)
-		case ctx.Err() == nil: // it was refused, for example because of its API key
-			e.latest.Store(&outcome{err: err})
-			pause(ctx, retryEvery)
+			e.latest.Store(&campaignResult{leadership: l})
+			e.releaseErr = e.holdLeadership(ctx, l)
+		case ctx.Err() == nil: // rejected, for example because of the API key
+			e.latest.Store(&campaignResult{err: err})
+			sleep(ctx, retryInterval)
 		}
 	}
 }
 
-// retryEvery is the time between two campaigns that are refused.
-const retryEvery = 2 * time.Second
+// retryInterval is the delay before a rejected campaign is retried.
+const retryInterval = 2 * time.Second
 
-// lead releases a leadership when it is lost or ctx ends. After a loss it first waits for the
-// grace, for jobs that [Elector.IsLeader] has allowed.
-func (e *Elector) lead(ctx context.Context, l *client.Leadership) error {
+// holdLeadership blocks until l is lost or ctx is done, and then releases l. After a loss it first waits for the
+// grace period, so that jobs admitted by [Elector.IsLeader] can finish.
+func (e *Elector) holdLeadership(ctx context.Context, l *client.Leadership) error {
 	select {
 	case <-l.Context().Done():
-		pause(ctx, min(e.grace, l.UntilDeadline()))
+		sleep(ctx, min(e.grace, l.UntilDeadline()))
 	case <-ctx.Done():
 	}
 	return l.Release(context.Background())
 }
 
-func pause(ctx context.Context, d time.Duration) {
+func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():

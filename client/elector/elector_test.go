@@ -18,7 +18,7 @@ const (
 
 var background = context.Background()
 
-func start(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
+func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
 	t.Helper()
 	e, err := Start(s.Client(), "scheduler", "10.0.0.1:80", o)
 	if err != nil {
@@ -27,10 +27,10 @@ func start(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector 
 	return e
 }
 
-// elected returns an Elector that leads.
-func elected(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
+// startLeader returns an Elector that has won its election.
+func startLeader(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
 	t.Helper()
-	e := start(t, s, o)
+	e := startElector(t, s, o)
 	asked := s.Next(campaign)
 	if err := e.IsLeader(background); err == nil {
 		t.Error("it leads before it is elected")
@@ -42,8 +42,8 @@ func elected(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Electo
 	return e
 }
 
-// end releases an Elector that a test is done with.
-func end(t *testing.T, s *fakesidecar.Sidecar, e *Elector) {
+// releaseElector releases an Elector that the test no longer needs.
+func releaseElector(t *testing.T, s *fakesidecar.Sidecar, e *Elector) {
 	t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- e.Release(background) }()
@@ -56,9 +56,9 @@ func end(t *testing.T, s *fakesidecar.Sidecar, e *Elector) {
 	}
 }
 
-func TestElector_SidecarGone_LeadsUntilGrace(t *testing.T) {
+func TestElector_SidecarDown_LeadsUntilGracePeriod(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := elected(t, s, client.HoldOptions{Grace: 2 * time.Second})
+		e := startLeader(t, s, client.HoldOptions{Grace: 2 * time.Second})
 		s.Down.Store(true)
 		time.Sleep(13*time.Second - time.Millisecond)
 		if err := e.IsLeader(background); err != nil {
@@ -74,7 +74,7 @@ func TestElector_SidecarGone_LeadsUntilGrace(t *testing.T) {
 
 func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := elected(t, s, client.HoldOptions{Grace: 2 * time.Second})
+		e := startLeader(t, s, client.HoldOptions{Grace: 2 * time.Second})
 		s.Next(renewal).Refuse(410, "lease_ended", `"reason":"forced"`)
 		lost := time.Now()
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrLost) {
@@ -87,13 +87,13 @@ func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 		if l, err := e.Leadership(); err != nil || l.Token() != 8 {
 			t.Errorf("%v, %v", l, err)
 		}
-		end(t, s, e)
+		releaseElector(t, s, e)
 	})
 }
 
-func TestElector_Refused_SaysWhyAndRetries(t *testing.T) {
+func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := start(t, s, client.HoldOptions{})
+		e := startElector(t, s, client.HoldOptions{})
 		s.Next(campaign).Refuse(403, "forbidden")
 		again := s.Next(campaign)
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrForbidden) {
@@ -103,16 +103,16 @@ func TestElector_Refused_SaysWhyAndRetries(t *testing.T) {
 		if err := e.IsLeader(background); err != nil {
 			t.Errorf("elected: %v", err)
 		}
-		end(t, s, e)
+		releaseElector(t, s, e)
 	})
 }
 
-func TestElector_ReleasedInQueue_LeavesIt(t *testing.T) {
+func TestElector_ReleasedInQueue_LeavesQueue(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := start(t, s, client.HoldOptions{})
+		e := startElector(t, s, client.HoldOptions{})
 		s.Next(campaign).Standby()
 		waits := s.Next(renewal)
-		end(t, s, e)
+		releaseElector(t, s, e)
 		if !waits.Gone() {
 			t.Error("it still waits in the queue")
 		}
@@ -121,7 +121,7 @@ func TestElector_ReleasedInQueue_LeavesIt(t *testing.T) {
 
 func TestElector_LeadershipReleased_CampaignsAgain(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := elected(t, s, client.HoldOptions{})
+		e := startLeader(t, s, client.HoldOptions{})
 		l, err := e.Leadership()
 		if err != nil {
 			t.Fatal(err)
@@ -135,11 +135,11 @@ func TestElector_LeadershipReleased_CampaignsAgain(t *testing.T) {
 		if err := e.IsLeader(background); err != nil {
 			t.Errorf("elected again: %v", err)
 		}
-		end(t, s, e)
+		releaseElector(t, s, e)
 	})
 }
 
-func TestStart_ParametersWrong_RefusedAtOnce(t *testing.T) {
+func TestStart_InvalidParameters_ReturnsError(t *testing.T) {
 	c, err := client.New("")
 	if err != nil {
 		t.Fatal(err)

@@ -1,9 +1,8 @@
-// Package locker locks and unlocks by name, for libraries that choose the names and do not store a
-// [client.Lock]. A [Locker] satisfies the interfaces Locker, TryLocker and LockLeaseRenewer of
-// certmagic.
+// Package locker locks and unlocks by name, for libraries that choose their own lock names and do not keep a
+// [client.Lock]. A [Locker] implements the Locker, TryLocker and LockLeaseRenewer interfaces of certmagic.
 //
-// Such a library does not notice if it loses a lock during its work. Use a Locker only for work
-// that may safely run twice, and [client.Client.Lock] for all other work.
+// Such a library cannot detect that it has lost a lock while it is working. Use a Locker only for work that is safe
+// to run twice, and [client.Client.Lock] for everything else.
 package locker
 
 import (
@@ -20,57 +19,59 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// Locker locks and unlocks by name. Its methods may be called concurrently.
+// Locker locks and unlocks by name. It is safe for concurrent use by multiple goroutines.
 type Locker struct {
 	c       *client.Client
 	prefix  string
 	options client.LockOptions
-	names   sync.Map // name: the *entry of a lock that is held, or being acquired
+	entries sync.Map // name to *lockEntry, for locks that are held or being acquired
 }
 
-// entry is the use of a name. There is one at a time, so that a late release of one grant cannot
-// affect the next one.
-type entry struct {
-	lock     atomic.Pointer[client.Lock] // nil: not acquired yet, or unlocked
-	renewing chan struct{}               // has a value while RenewLockLease runs
-	over     chan struct{}               // closed when another call can use the name
+// lockEntry tracks one use of a name. A name has at most one entry at a time, so that a late release of one grant
+// cannot affect the next.
+type lockEntry struct {
+	lock     atomic.Pointer[client.Lock] // nil before it is acquired and after Unlock
+	renewing chan struct{}               // semaphore held by RenewLockLease
+	done     chan struct{}               // closed when another call may use the name
 }
 
-func newEntry() *entry { return &entry{renewing: make(chan struct{}, 1), over: make(chan struct{})} }
+func newLockEntry() *lockEntry {
+	return &lockEntry{renewing: make(chan struct{}, 1), done: make(chan struct{})}
+}
 
-// New returns a Locker whose locks have the options o. The name of each lock in sidelock is prefix
-// followed by the name that the library gives, such as "certs." and "storage_clean".
+// New returns a Locker that acquires locks with the options o. The sidelock name of each lock is prefix followed by
+// the name that the library passes, for example "certs." and "storage_clean".
 //
-// Names are escaped. Each byte that sidelock's names cannot contain becomes ":" and two hexadecimal
-// digits: "*.example.com" becomes ":2A.example.com". In a name that is too long, "::" and a hash of
-// the whole name replace the end. Different names never share a lock.
+// Names are escaped: each byte that is not allowed in a sidelock name is replaced by ":" and two hexadecimal digits,
+// so "*.example.com" becomes ":2A.example.com". A name that is too long is truncated and suffixed with "::" and a
+// hash of the full name. Different names never map to the same lock.
 func New(c *client.Client, prefix string, o client.LockOptions) *Locker {
 	return &Locker{c: c, prefix: prefix, options: o}
 }
 
-// Lock waits until it has acquired the lock, or ctx ends. The lock is renewed until
-// [Locker.Unlock]. A second call for the same name waits, also in the same program.
+// Lock blocks until it acquires the lock or ctx is done. The lock is renewed until [Locker.Unlock] is called. It is
+// not reentrant: a second call for the same name blocks, even in the same program.
 func (l *Locker) Lock(ctx context.Context, name string) error {
 	name = lockName(l.prefix, name)
-	e := newEntry()
+	e := newLockEntry()
 	for {
-		other, used := l.names.LoadOrStore(name, e)
+		other, used := l.entries.LoadOrStore(name, e)
 		if !used {
 			return l.acquire(ctx, name, e, l.c.Lock)
 		}
 		select {
-		case <-other.(*entry).over:
+		case <-other.(*lockEntry).done:
 		case <-ctx.Done():
 			return fmt.Errorf("sidelock: acquire lock %s: this program has it: %w", name, context.Cause(ctx))
 		}
 	}
 }
 
-// TryLock is like [Locker.Lock] but does not wait. It returns false if the lock is taken.
+// TryLock is like [Locker.Lock] but does not wait. It returns false if the lock is already held.
 func (l *Locker) TryLock(ctx context.Context, name string) (bool, error) {
 	name = lockName(l.prefix, name)
-	e := newEntry()
-	if _, used := l.names.LoadOrStore(name, e); used {
+	e := newLockEntry()
+	if _, used := l.entries.LoadOrStore(name, e); used {
 		return false, nil
 	}
 	err := l.acquire(ctx, name, e, l.c.TryLock)
@@ -80,46 +81,45 @@ func (l *Locker) TryLock(ctx context.Context, name string) (bool, error) {
 	return err == nil, err
 }
 
-func (l *Locker) acquire(ctx context.Context, name string, e *entry,
+func (l *Locker) acquire(ctx context.Context, name string, e *lockEntry,
 	lock func(context.Context, string, client.LockOptions) (*client.Lock, error)) error {
 	held, err := lock(ctx, name, l.options)
 	if err != nil {
-		l.forget(name, e)
+		l.removeEntry(name, e)
 		return err
 	}
 	e.lock.Store(held)
 	return nil
 }
 
-// forget lets another call use the name.
-func (l *Locker) forget(name string, e *entry) {
-	l.names.Delete(name)
-	close(e.over)
+// removeEntry makes the name available to other calls.
+func (l *Locker) removeEntry(name string, e *lockEntry) {
+	l.entries.Delete(name)
+	close(e.done)
 }
 
-// Unlock releases a lock. ctx and the errors are the same as for [client.Lock.Release]. A ctx that
-// has ended does not prevent the release, and the error matches [client.ErrLost] if the lock had
-// been lost.
+// Unlock releases a lock. It treats ctx and reports errors as [client.Lock.Release] does: the lock is released even
+// if ctx is already done, and the error matches [client.ErrLost] if the lock had been lost.
 func (l *Locker) Unlock(ctx context.Context, name string) error {
 	name = lockName(l.prefix, name)
-	if e, found := l.names.Load(name); found {
-		if held := e.(*entry).lock.Swap(nil); held != nil {
-			defer l.forget(name, e.(*entry))
+	if e, found := l.entries.Load(name); found {
+		if held := e.(*lockEntry).lock.Swap(nil); held != nil {
+			defer l.removeEntry(name, e.(*lockEntry))
 			return held.Release(ctx)
 		}
 	}
-	return notLocked("unlock", name)
+	return notLockedError("unlock", name)
 }
 
-// RenewLockLease returns nil if the lock is held. If the lock was lost, it acquires it again if it
-// is free. The work must then start again from the beginning, as in certmagic. The duration is
-// ignored, because a Locker renews its locks by itself.
+// RenewLockLease returns nil if the lock is still held. If the lock was lost and is now free, it reacquires the lock;
+// the work must then restart from scratch, as it does in certmagic. The duration is ignored, because a Locker renews
+// its locks automatically.
 func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
 	name = lockName(l.prefix, name)
-	found, _ := l.names.Load(name)
-	e, ok := found.(*entry)
+	found, _ := l.entries.Load(name)
+	e, ok := found.(*lockEntry)
 	if !ok {
-		return notLocked("renew", name)
+		return notLockedError("renew", name)
 	}
 	select {
 	case e.renewing <- struct{}{}:
@@ -130,45 +130,45 @@ func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duratio
 	held := e.lock.Load()
 	switch {
 	case held == nil:
-		return notLocked("renew", name)
+		return notLockedError("renew", name)
 	case held.Context().Err() == nil:
 		return nil
 	}
-	_ = held.Release(ctx) // the error says that the lock is lost, which is known
-	again, err := l.c.TryLock(ctx, name, l.options)
+	_ = held.Release(ctx) // the error only reports the loss that is already known
+	reacquired, err := l.c.TryLock(ctx, name, l.options)
 	if err != nil {
 		return err
 	}
-	if !e.lock.CompareAndSwap(held, again) { // it has been unlocked meanwhile
-		_ = again.Release(ctx)
-		return notLocked("renew", name)
+	if !e.lock.CompareAndSwap(held, reacquired) { // unlocked concurrently
+		_ = reacquired.Release(ctx)
+		return notLockedError("renew", name)
 	}
 	return nil
 }
 
-func notLocked(verb, name string) error {
+func notLockedError(verb, name string) error {
 	return fmt.Errorf("sidelock: %s lock %s: %w: call Lock first", verb, name, client.ErrLost)
 }
 
-const maxName = 128 // bytes
+const maxNameLength = 128 // bytes
 
-var valid = regexp.MustCompile(`^[A-Za-z0-9._-]$`)
+var validCharPattern = regexp.MustCompile(`^[A-Za-z0-9._-]$`)
 
-// lockName returns the name of a lock in sidelock. "::" appears only in shortened names.
+// lockName returns the escaped sidelock name of a lock. The sequence "::" appears only in truncated names.
 func lockName(prefix, name string) string {
 	var b strings.Builder
 	b.WriteString(prefix)
 	for _, c := range []byte(name) {
-		if valid.Match([]byte{c}) {
+		if validCharPattern.Match([]byte{c}) {
 			b.WriteByte(c)
 		} else {
 			fmt.Fprintf(&b, ":%02X", c)
 		}
 	}
-	if b.Len() <= maxName {
+	if b.Len() <= maxNameLength {
 		return b.String()
 	}
 	hash := sha256.Sum256([]byte(prefix + name))
-	end := fmt.Sprintf("::%x", hash[:16])
-	return b.String()[:maxName-len(end)] + end
+	suffix := fmt.Sprintf("::%x", hash[:16])
+	return b.String()[:maxNameLength-len(suffix)] + suffix
 }

@@ -20,26 +20,26 @@ const (
 
 var background = context.Background()
 
-// result runs f, and returns a channel with its error.
-func result(f func() error) <-chan error {
+// runAsync runs f in the background and returns a channel for its error.
+func runAsync(f func() error) <-chan error {
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	return done
 }
 
-func locking(l *Locker) <-chan error {
-	return result(func() error { return l.Lock(background, "a") })
+func startLock(l *Locker) <-chan error {
+	return runAsync(func() error { return l.Lock(background, "a") })
 }
 
-func renewing(l *Locker) <-chan error {
-	return result(func() error { return l.RenewLockLease(background, "a", time.Hour) })
+func startRenew(l *Locker) <-chan error {
+	return runAsync(func() error { return l.RenewLockLease(background, "a", time.Hour) })
 }
 
-// locked returns a Locker that has the lock a.
-func locked(t *testing.T, s *fakesidecar.Sidecar) *Locker {
+// newLockedLocker returns a Locker that holds the lock "a".
+func newLockedLocker(t *testing.T, s *fakesidecar.Sidecar) *Locker {
 	t.Helper()
 	l := New(s.Client(), "certs.", client.LockOptions{})
-	done := locking(l)
+	done := startLock(l)
 	s.Next(acquire).Grant(7)
 	if err := <-done; err != nil {
 		t.Fatal(err)
@@ -47,19 +47,21 @@ func locked(t *testing.T, s *fakesidecar.Sidecar) *Locker {
 	return l
 }
 
-// unlocked unlocks, and returns the error.
-func unlocked(s *fakesidecar.Sidecar, l *Locker) error {
-	done := result(func() error { return l.Unlock(background, "a") })
+// unlock calls Unlock and returns its error.
+func unlock(s *fakesidecar.Sidecar, l *Locker) error {
+	done := runAsync(func() error { return l.Unlock(background, "a") })
 	s.Next(release).Released()
 	return <-done
 }
 
-// lose has the sidecar say that the lock has expired.
-func lose(s *fakesidecar.Sidecar) { s.Next(renewal).Refuse(410, "lease_ended", `"reason":"expired"`) }
+// expireLock makes the sidecar report that the lock has expired.
+func expireLock(s *fakesidecar.Sidecar) {
+	s.Next(renewal).Refuse(410, "lease_ended", `"reason":"expired"`)
+}
 
 func TestLocker_NameTaken_SecondCallWaits(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		l := locked(t, s)
+		l := newLockedLocker(t, s)
 		if got, err := l.TryLock(background, "a"); got || err != nil {
 			t.Errorf("TryLock: %v, %v", got, err)
 		}
@@ -68,16 +70,16 @@ func TestLocker_NameTaken_SecondCallWaits(t *testing.T) {
 		if err := l.Lock(ctx, "a"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Lock: %v", err)
 		}
-		second := locking(l)
+		second := startLock(l)
 		s.Quiet()
-		if err := unlocked(s, l); err != nil {
+		if err := unlock(s, l); err != nil {
 			t.Error(err)
 		}
 		s.Next(acquire).Grant(8)
 		if err := <-second; err != nil {
 			t.Error(err)
 		}
-		if err := unlocked(s, l); err != nil {
+		if err := unlock(s, l); err != nil {
 			t.Error(err)
 		}
 	})
@@ -87,7 +89,7 @@ func TestLocker_HeldByOthers_TryLockReturnsFalse(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		l := New(s.Client(), "certs.", client.LockOptions{})
 		for code, want := range map[string]error{"lock_held": nil, "forbidden": client.ErrForbidden} {
-			done := result(func() error {
+			done := runAsync(func() error {
 				got, err := l.TryLock(background, "a")
 				if got {
 					t.Errorf("%s: it has the lock", code)
@@ -99,19 +101,19 @@ func TestLocker_HeldByOthers_TryLockReturnsFalse(t *testing.T) {
 				t.Errorf("%s: %v", code, err)
 			}
 		}
-		done := locking(l) // the failures have left no trace
+		done := startLock(l) // the failed calls left no entry behind
 		s.Next(acquire).Grant(7)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		_ = unlocked(s, l)
+		_ = unlock(s, l)
 	})
 }
 
-func TestLocker_LockLost_UnlockSaysSo(t *testing.T) {
+func TestLocker_LockLost_UnlockReturnsErrLost(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		l := locked(t, s)
-		lose(s)
+		l := newLockedLocker(t, s)
+		expireLock(s)
 		if err := l.Unlock(background, "a"); !errors.Is(err, client.ErrLost) {
 			t.Errorf("the first Unlock: %v", err)
 		}
@@ -122,27 +124,27 @@ func TestLocker_LockLost_UnlockSaysSo(t *testing.T) {
 	})
 }
 
-func TestLocker_RenewLockLease_TakesLostLockAgain(t *testing.T) {
+func TestLocker_RenewLockLease_ReacquiresLostLock(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		if err := New(s.Client(), "certs.", client.LockOptions{}).RenewLockLease(background, "a", 0); !errors.Is(err, client.ErrLost) {
 			t.Errorf("before Lock: %v", err)
 		}
-		l := locked(t, s)
+		l := newLockedLocker(t, s)
 		if err := l.RenewLockLease(background, "a", time.Hour); err != nil {
 			t.Errorf("while it is held: %v", err)
 		}
-		lose(s)
-		renewed := renewing(l)
+		expireLock(s)
+		renewed := startRenew(l)
 		s.Next(acquire).Refuse(423, "lock_held")
 		if err := <-renewed; !errors.Is(err, client.ErrHeld) {
 			t.Errorf("while others have it: %v", err)
 		}
-		renewed = renewing(l)
+		renewed = startRenew(l)
 		s.Next(acquire).Grant(8)
 		if err := <-renewed; err != nil {
 			t.Errorf("when it is free: %v", err)
 		}
-		if err := unlocked(s, l); err != nil {
+		if err := unlock(s, l); err != nil {
 			t.Errorf("Unlock: %v", err)
 		}
 	})
@@ -150,9 +152,9 @@ func TestLocker_RenewLockLease_TakesLostLockAgain(t *testing.T) {
 
 func TestLocker_UnlockWhileRenewing_LockIsFree(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		l := locked(t, s)
-		lose(s)
-		renewed := renewing(l)
+		l := newLockedLocker(t, s)
+		expireLock(s)
+		renewed := startRenew(l)
 		again := s.Next(acquire)
 		if err := l.Unlock(background, "a"); !errors.Is(err, client.ErrLost) {
 			t.Errorf("Unlock: %v", err)
@@ -167,11 +169,11 @@ func TestLocker_UnlockWhileRenewing_LockIsFree(t *testing.T) {
 
 func TestLocker_ConcurrentRenewals_ShareOneLock(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		l := locked(t, s)
-		lose(s)
-		first := renewing(l)
+		l := newLockedLocker(t, s)
+		expireLock(s)
+		first := startRenew(l)
 		again := s.Next(acquire)
-		second := renewing(l)
+		second := startRenew(l)
 		s.Quiet()
 		again.Grant(8)
 		for _, renewed := range []<-chan error{first, second} {
@@ -179,7 +181,7 @@ func TestLocker_ConcurrentRenewals_ShareOneLock(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		_ = unlocked(s, l)
+		_ = unlock(s, l)
 	})
 }
 

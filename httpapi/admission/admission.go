@@ -1,6 +1,6 @@
 // Package admission protects a sidecar from its clients. It limits concurrent requests ([Limiter]), the memory of
-// large requests and responses ([Budget]), and open connections ([ConnLimit]). It is not for other modules: any
-// release may change it.
+// large requests and responses ([Budget]), and open connections ([ConnLimit]). It is not intended for use by other
+// modules, and any release may change it.
 //
 // The package decides only whether work may proceed. Package httpapi turns a rejection into a response. All types
 // are safe for concurrent use, unless noted otherwise. Waiters are woken by events and deadlines; none polls.
@@ -11,7 +11,7 @@ import (
 	"log/slog"
 )
 
-// Config has the limits of a [Controller], whose fields of the same names describe them.
+// Config holds the limits of a [Controller]. See the Controller fields of the same names.
 type Config struct {
 	Requests, Watches, Streams int
 	ResumedStreams             int // streams beyond Streams, for clients that resume a hold
@@ -22,7 +22,7 @@ type Config struct {
 	Logger *slog.Logger // must not be nil
 }
 
-// Controller has all limiters and memory budgets of one API.
+// Controller holds all limiters and memory budgets of one API.
 type Controller struct {
 	Requests *Limiter // all requests except those of administrators
 	Watches  *Limiter // event streams and blocking queries
@@ -59,9 +59,9 @@ func New(c Config) *Controller {
 	}
 }
 
-// AwaitMemory waits until earlier bulk responses have left memory, so that another one may be built. On a busy
-// machine, both the responses of disconnected clients and garbage can linger. It returns false if those responses
-// outlast ctx or [ReserveTimeout]; the wait for a garbage collection is not limited.
+// AwaitMemory waits until earlier bulk responses have been freed, so that another one may be built. On a busy
+// machine, both garbage and the responses of disconnected clients can linger. It returns false if those responses
+// outlast ctx or [ReserveTimeout]. The wait for a garbage collection has no time limit.
 func (c *Controller) AwaitMemory(ctx context.Context) bool {
 	if !c.Responses.drain(ctx) {
 		return false
@@ -70,9 +70,9 @@ func (c *Controller) AwaitMemory(ctx context.Context) bool {
 	return true
 }
 
-// AwaitEncoder waits until no other event stream is encoding a frame of its initial state. Hundreds of streams that
-// encode concurrently would delay all other requests for seconds. It returns the error of ctx, or a function that
-// ends the caller's turn.
+// AwaitEncoder waits until no other event stream is encoding a frame of its initial state. Hundreds of streams
+// encoding concurrently would delay all other requests for seconds. It returns either ctx's error or a function that
+// releases the encoder.
 func (c *Controller) AwaitEncoder(ctx context.Context) (done func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

@@ -15,8 +15,8 @@ const (
 	ReserveTimeout = 2 * SlowClientTimeout
 )
 
-// Budget limits the memory of large requests or responses. When it is exhausted, it evicts the clients that have
-// delayed their transfers for longest.
+// Budget limits the memory used by large requests or responses. When it is exhausted, it evicts the clients that have
+// delayed their transfers the longest.
 type Budget struct {
 	limit int // bytes
 	log   *slog.Logger
@@ -25,14 +25,14 @@ type Budget struct {
 	used         int
 	reservations list.List   // of *Reservation, oldest first
 	waiters      list.List   // of *waiter, oldest first
-	recheck      *time.Timer // calls dispatch when a slow client becomes old enough to evict; nil: not running
+	recheck      *time.Timer // runs dispatch when a slow client becomes evictable; nil if not armed
 }
 
 // waiter is a goroutine that waits for memory.
 type waiter struct {
-	size     int           // bytes that it needs
-	try      func() bool   // takes the memory if it is available; called with Budget.mu held
-	admitted chan struct{} // closed after try has succeeded
+	size       int           // bytes that it needs
+	tryReserve func() bool   // reserves the memory if it is available; called with Budget.mu held
+	admitted   chan struct{} // closed after tryReserve succeeds
 }
 
 // Reservation is the memory of one request or response.
@@ -41,7 +41,7 @@ type Reservation struct {
 	element *list.Element // nil after Release
 	size    int
 	since   time.Time
-	evict   func() // disconnects the client; nil while no client delays the transfer
+	evict   func() // disconnects the client; nil if the transfer is not waiting on a client
 	evicted bool   // the memory will be released soon
 }
 
@@ -73,21 +73,21 @@ func (b *Budget) Reserve(ctx context.Context, size int, evict func()) (r *Reserv
 	return r
 }
 
-// drain waits while evicted transfers use as much memory again as the limit allows. It returns false after
+// drain blocks while usage, including evicted transfers, is at least twice the limit. It returns false after
 // ReserveTimeout or when ctx is done.
 func (b *Budget) drain(ctx context.Context) bool {
 	return b.await(ctx, 0, func() bool { return b.used < 2*b.limit })
 }
 
-// await calls try with b.mu held, at once and then whenever memory is released, and reports whether it succeeded
-// in time. size is the number of bytes for which slow clients are evicted meanwhile.
+// await calls try with b.mu held, first immediately and then whenever memory is released, and reports whether it
+// succeeded in time. Meanwhile, slow clients are evicted to free size bytes.
 func (b *Budget) await(ctx context.Context, size int, try func() bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if try() {
 		return true
 	}
-	w := &waiter{size: size, try: try, admitted: make(chan struct{})}
+	w := &waiter{size: size, tryReserve: try, admitted: make(chan struct{})}
 	element := b.waiters.PushBack(w)
 	if b.waiters.Len() == 1 {
 		b.dispatch()
@@ -119,7 +119,7 @@ func (b *Budget) await(ctx context.Context, size int, try func() bool) bool {
 func (b *Budget) dispatch() {
 	for e := b.waiters.Front(); e != nil; {
 		w, next := e.Value.(*waiter), e.Next()
-		if w.try() {
+		if w.tryReserve() {
 			b.waiters.Remove(e)
 			close(w.admitted)
 		}
@@ -138,12 +138,12 @@ func (b *Budget) dispatch() {
 	}
 }
 
-// evictFor evicts clients that have delayed their transfers for at least minAge, oldest first, until size more bytes
-// will fit. It returns how long it takes until the next one is old enough, which is at most minAge.
-// b.mu must be held.
+// evictFor evicts clients that have delayed their transfers for at least minAge, oldest first, until another size
+// bytes will fit. It returns the time until the next client becomes evictable, which is at most minAge. b.mu must be
+// held.
 func (b *Budget) evictFor(size int, minAge time.Duration) (retry time.Duration) {
-	missing, retry := b.used+size-b.limit, minAge
-	for e := b.reservations.Front(); e != nil && missing > 0; e = e.Next() {
+	shortfall, retry := b.used+size-b.limit, minAge
+	for e := b.reservations.Front(); e != nil && shortfall > 0; e = e.Next() {
 		r := e.Value.(*Reservation)
 		if r.evict != nil && !r.evicted {
 			if age := time.Since(r.since); age < minAge {
@@ -155,7 +155,7 @@ func (b *Budget) evictFor(size int, minAge time.Duration) (retry time.Duration) 
 			b.log.Warn("disconnecting slow client to free memory", "limit_bytes", b.limit)
 		}
 		if r.evicted {
-			missing -= r.size
+			shortfall -= r.size
 		}
 	}
 	return retry
@@ -169,7 +169,7 @@ func (b *Budget) add(size int, evict func()) *Reservation {
 	return r
 }
 
-// Pin records that the client no longer delays the transfer, so that it is not evicted.
+// Pin protects the reservation from eviction. Call it once the transfer no longer depends on the client.
 func (r *Reservation) Pin() {
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()

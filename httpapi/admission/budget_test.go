@@ -11,7 +11,7 @@ import (
 
 func newTestBudget() *Budget { return NewBudget(10, slog.New(slog.DiscardHandler)) }
 
-// The durations are exact in fake time, so polling would show.
+// Durations are exact in fake time, so the test would detect polling.
 func TestBudget_Reserve_WakesWhenMemoryIsFree(t *testing.T) {
 	for name, c := range map[string]struct {
 		occupy func(*testing.T, *Budget)
@@ -50,7 +50,7 @@ func TestBudget_Reserve_WakesWhenMemoryIsFree(t *testing.T) {
 	}
 }
 
-func TestBudget_ManyWaiters_AreServedInOrder(t *testing.T) {
+func TestBudget_ManyWaiters_AreServedFIFO(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newTestBudget()
 		first := b.Reserve(t.Context(), 10, nil)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// idleGrace is how long a connection may be idle even if others need its slot. Without it, clients that connect
-// quickly would evict each other before any request is served.
+// idleGrace is how long a connection may stay idle even if others need its slot. Without it, clients that connect in
+// quick succession would evict each other before any request is served.
 const idleGrace = 200 * time.Millisecond
 
 // ConnLimit limits the open connections of several servers together, because each uses a file descriptor. At the
@@ -22,7 +22,7 @@ type ConnLimit struct {
 	mu      sync.Mutex
 	open    int
 	idle    map[net.Conn]idleConn // connections that may be evicted
-	changed chan struct{}         // closed when a connection is closed or evicted; nil while nobody waits
+	changed chan struct{}         // closed when a connection is closed or evicted; nil if there are no waiters
 }
 
 // idleConn describes a connection that may be evicted.
@@ -61,8 +61,9 @@ func (l *ConnLimit) ConnState(c net.Conn, state http.ConnState) {
 	}
 }
 
-// SetActive records whether the server is working for the client of c, which protects c from eviction. The states
-// of net/http cannot tell: it calls a connection active after half a request, and while a client is slow to read.
+// SetActive records whether the server is doing work for the client of c, which protects c from eviction. The states
+// of net/http are not sufficient: it considers a connection active after half a request, and while a client is slow
+// to read.
 func (l *ConnLimit) SetActive(c net.Conn, active bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +79,7 @@ func (l *ConnLimit) isIdle(c net.Conn) bool {
 	return idle
 }
 
-// remove forgets a connection, and wakes the accept loops that wait. l.mu must be held.
+// remove stops tracking a connection and wakes any blocked accept loops. l.mu must be held.
 func (l *ConnLimit) remove(c net.Conn) {
 	delete(l.idle, c)
 	if l.changed != nil {
@@ -87,8 +88,8 @@ func (l *ConnLimit) remove(c net.Conn) {
 	}
 }
 
-// evictFor returns when there is a slot for the new connection c, or when c itself was evicted. An evicted
-// connection counts until net/http notices that it is closed. l.mu must be held, and is released while it waits.
+// evictFor blocks until there is a slot for the new connection c, or until c itself is evicted. An evicted connection
+// counts as open until net/http notices that it is closed. l.mu must be held, and is released while waiting.
 func (l *ConnLimit) evictFor(c net.Conn) {
 	l.log.Warn("clients have too many connections open; closing idle ones: do clients reuse their connections?", "limit",
 		l.limit)

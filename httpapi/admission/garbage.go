@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// minGarbageLimit is the least amount of uncollected garbage, in bytes, at which bulk responses wait
-// for a collection.
+// minGarbageLimit is the minimum amount of uncollected garbage, in bytes, at which bulk responses wait for a
+// collection.
 const minGarbageLimit = 32 << 20
 
 // garbageLimiter applies backpressure to bulk responses (lists, and the initial state of an event

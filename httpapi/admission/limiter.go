@@ -47,8 +47,8 @@ func (l *Limiter) Acquire(c Caller) (Ticket, bool) {
 	return l.issue(c), true
 }
 
-// AcquireReserved is like Acquire, for a request that resumes something the caller had. It may use the reserved
-// slots, whatever the caller's share.
+// AcquireReserved is like Acquire, but for a request that resumes something the caller already had. It may use the
+// reserved slots, regardless of the caller's share.
 func (l *Limiter) AcquireReserved(c Caller) (Ticket, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,8 +58,8 @@ func (l *Limiter) AcquireReserved(c Caller) (Ticket, bool) {
 	return l.issue(c), true
 }
 
-// Force always returns a ticket, and reports whether Acquire would have. It is for requests that must be served
-// even above the limit, such as renewals.
+// Force always returns a ticket, and reports whether Acquire would have succeeded. It is for requests that must be
+// served even above the limit, such as renewals.
 func (l *Limiter) Force(c Caller) (t Ticket, withinLimit bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

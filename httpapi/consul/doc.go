@@ -1,10 +1,9 @@
-// Package consul implements the calls of Consul's HTTP API for locks and small values. Package
-// httpapi routes and admits them, and sends their answers. A [Call] acts through its [Sidecar]. It
-// is not for other modules: any release may change it.
+// Package consul implements the subset of Consul's HTTP API that clients use for locks and small values. Package
+// httpapi routes and admits the requests and sends the responses. A [RequestContext] reaches the cluster through its
+// [Sidecar]. The package is not intended for use by other modules, and any release may change it.
 //
-// A [Session] is an explicit lease, and a [Grant] is what the place of that lease at a lock
-// remembers for Consul's clients. Consul's clients do not know when their session ends. So the
-// lease lasts longer than the TTL that the client asked for, by the lock-delay: the client hears
-// that the lock is lost when only the lock-delay is left, and nobody else is granted the lock
-// before it has passed. Clients that want no lock-delay get twice their TTL, as in Consul.
+// A [Session] is an explicit lease, and a [Grant] is the Consul-specific data stored with that lease's claim on a
+// lock. Consul clients do not track when their session expires, so the lease outlasts the requested TTL by the
+// lock-delay. The client learns that it has lost the lock when only the lock-delay remains, and no other client is
+// granted the lock until that has passed. Clients that ask for no lock-delay get twice their TTL, as in Consul.
 package consul

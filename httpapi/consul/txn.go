@@ -32,15 +32,15 @@ type txnError struct {
 	What    string
 }
 
-var errUnsupportedTxn = invalid("sidelock supports only transactions that consist of a single KV operation " +
+var errUnsupportedTxn = invalidRequest("sidelock supports only transactions that consist of a single KV operation " +
 	"with the verb set or cas; change one key at a time, with cas=INDEX if it must not have changed")
 
-// Transaction executes a transaction that consists of a single set or cas. OpenTofu and Terraform write their
-// state that way, to learn the new index. It rejects all other transactions.
-func Transaction(c *Call) (*Answer, error) {
+// Transaction executes a transaction that consists of a single set or cas. OpenTofu and Terraform write their state
+// with such a transaction in order to learn the new index. All other transactions are rejected.
+func Transaction(c *RequestContext) (*Response, error) {
 	var ops []txnOp
 	if err := json.Unmarshal(c.Body, &ops); err != nil {
-		return nil, invalid("the transaction is not valid JSON: %v", err)
+		return nil, invalidRequest("the transaction is not valid JSON: %v", err)
 	}
 	if len(ops) != 1 || ops[0].KV == nil || ops[0].KV.Verb != "set" && ops[0].KV.Verb != "cas" {
 		return nil, errUnsupportedTxn
@@ -51,13 +51,13 @@ func Transaction(c *Call) (*Answer, error) {
 	}
 	lock, ok := LockName(op.Key)
 	if !ok {
-		return nil, errKey
+		return nil, errInvalidKey
 	}
-	if !c.APIKey.Reaches(lock) { // package httpapi checks only keys in the path
-		return nil, refuse(api.Forbidden, fmt.Sprintf("the prefixes of API key %s do not cover %s", c.APIKey.Name, lock))
+	if !c.APIKey.AllowsName(lock) { // package httpapi checks only keys in the path
+		return nil, newError(api.Forbidden, fmt.Sprintf("the prefixes of API key %s do not cover %s", c.APIKey.Name, lock))
 	}
-	if f := lease.ValidData(string(op.Value)); f != nil {
-		return nil, refuse(f.Code, f.Detail)
+	if f := lease.ValidateLockValue(string(op.Value)); f != nil {
+		return nil, newError(f.Code, f.Detail)
 	}
 	var cas *uint64
 	if op.Verb == "cas" {
@@ -69,18 +69,18 @@ func Transaction(c *Call) (*Answer, error) {
 	}
 	if result.Code != lease.OK {
 		stale := txnError{What: fmt.Sprintf("failed to set key %q, index is stale", op.Key)}
-		return &Answer{Index: Index(result.Index), Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
+		return &Response{Index: Index(result.Index), Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
 	}
 	entry := c.writtenEntry(lock, &result)
 	entry.Key, entry.Flags, entry.Value = op.Key, op.Flags, nil
-	return &Answer{Index: Index(result.Index), Body: txnResponse{Results: []txnResult{{entry}}}}, nil
+	return &Response{Index: Index(result.Index), Body: txnResponse{Results: []txnResult{{entry}}}}, nil
 }
 
 // writtenEntry returns the indexes of a key after a write. One log entry can hold several writes, so the log index
 // does not identify this one. If the value has been replaced, or cannot be read, the indexes are stale: a cas
 // with them fails instead of overwriting a write that the client has not seen.
-func (c *Call) writtenEntry(lock string, write *lease.Result) KeyEntry {
-	s, err := c.readKey(c.Request.Context(), aboutKey(lock))
+func (c *RequestContext) writtenEntry(lock string, write *lease.Result) KeyEntry {
+	s, err := c.readKey(c.Request.Context(), keyQuery(lock))
 	if err == nil && s.stored != nil && s.stored.Version == write.Version {
 		return s.entry("")
 	}

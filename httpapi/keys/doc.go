@@ -1,20 +1,20 @@
-// Package keys implements API keys: the file that lists them, and the permissions of each key. It
-// is not for other modules: any release may change it.
+// Package keys implements API keys: the access file that lists them, and the permissions of each key. It is not
+// intended for use by other modules, and any release may change it.
 //
 //	keys:
 //	  - name: web
 //	    sha256: 1c0a…                 # or key: the key itself
 //	    verbs: [read, write]
 //	    prefixes: [web, shared.config] # web, web.7 and web:7, but not web-7; "*" is every name
-//	    max_leases: 500                # at a time; left out: any number
-//	    expires: 2027-01-31            # refused from this day on (UTC); left out: never
+//	    max_leases: 500                # concurrent leases; unlimited if omitted
+//	    expires: 2027-01-31            # rejected from this day on (UTC); never if omitted
 //
-// [Ring.Load] reads a file, also while requests are served, and [Ring.Find] returns the key of a
-// request. A file with an error is refused as a whole, and the previous keys stay in effect.
+// [Keyring.Load] loads a file and may be called while requests are being served. [Keyring.Find] looks up the key that
+// a request presents. A file with an error is rejected as a whole, and the previous keys stay in effect.
 //
-// Streams and waiting requests must not outlast the permissions of their key. Therefore each [Key]
-// has a Life, which ends when the key expires, and when a new file omits it or changes its permissions.
+// Streams and blocking requests must not outlive the permissions of their key. Each [Key] therefore has a Context,
+// which is canceled when the key expires or when a new file omits it or changes its permissions.
 //
-// Keys are secrets. The package stores only their SHA-256, and its errors never contain text that
-// could be a key.
+// Keys are secrets. The package stores only their SHA-256 digests, and its errors never contain text that could be a
+// key.
 package keys

@@ -19,8 +19,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// entry is a key in the file. A limit is a node, because one without a value must not count as left out.
-type entry struct {
+// fileEntry is one key in the access file. The limits are yaml.Nodes so that a field without a value can be
+// distinguished from an omitted one.
+type fileEntry struct {
 	Name      string
 	Key       string
 	SHA256    string
@@ -30,16 +31,16 @@ type entry struct {
 	Expires   yaml.Node
 }
 
-// parse reads a file strictly, and reports the first error of each key.
-func parse(file []byte) ([]*Key, error) {
+// parseFile strictly parses an access file and reports the first error of each key.
+func parseFile(file []byte) ([]*Key, error) {
 	if len(file) > MaxFileBytes {
 		return nil, fmt.Errorf("the file is larger than %d bytes", MaxFileBytes)
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(file))
 	decoder.KnownFields(true)
-	var content struct{ Keys []entry }
+	var content struct{ Keys []fileEntry }
 	if err := decoder.Decode(&content); err != nil && !errors.Is(err, io.EOF) {
-		return nil, withoutContent(err)
+		return nil, redactYAMLError(err)
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return nil, errors.New("the file goes on after the list of keys")
@@ -48,45 +49,46 @@ func parse(file []byte) ([]*Key, error) {
 		return nil, fmt.Errorf("the file has %d keys below `keys:`, and needs 1 to %d; to go without keys, do not "+
 			"give a file", n, MaxKeys)
 	}
-	keys, faults := make([]*Key, 0, len(content.Keys)), []error{}
+	keys, errs := make([]*Key, 0, len(content.Keys)), []error{}
 	for i, e := range content.Keys {
 		k, err := e.parse()
 		if err == nil {
-			err = distinct(k, keys)
+			err = checkUnique(k, keys)
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("key %d%s: %w", i+1, quoted(e.Name), err))
+			errs = append(errs, fmt.Errorf("key %d%s: %w", i+1, quoteIfSafe(e.Name), err))
 			continue
 		}
 		keys = append(keys, k)
 	}
-	return keys, errors.Join(faults...)
+	return keys, errors.Join(errs...)
 }
 
-// withoutContent returns an error of the YAML library without what it repeats of the file, which may be a key.
-func withoutContent(err error) error {
+// redactYAMLError replaces an error from the YAML library with one that does not quote the file, because the quoted
+// text could be a key.
+func redactYAMLError(err error) error {
 	line := regexp.MustCompile(`line \d+`).FindString(err.Error())
 	return fmt.Errorf("%s: not YAML, a field that is unknown or given twice, or a value of the wrong type; "+
 		"a key has name, key or sha256, verbs, prefixes, max_leases and expires", cmp.Or(line, "the file"))
 }
 
-// distinct returns an error if another key has the same name, or is the same.
-func distinct(k *Key, others []*Key) error {
+// checkUnique returns an error if another key has the same name or the same secret.
+func checkUnique(k *Key, others []*Key) error {
 	for _, other := range others {
-		if k.Name == other.Name || k.sum == other.sum {
-			return fmt.Errorf("it has the name of another key, or is the same as%s", quoted(other.Name))
+		if k.Name == other.Name || k.digest == other.digest {
+			return fmt.Errorf("it has the name of another key, or is the same as%s", quoteIfSafe(other.Name))
 		}
 	}
 	return nil
 }
 
-func (e *entry) parse() (k *Key, err error) {
+func (e *fileEntry) parse() (k *Key, err error) {
 	k = &Key{Name: e.Name}
-	if len(e.Name) > MaxNameBytes || lease.ValidName(e.Name) != nil {
+	if len(e.Name) > MaxNameBytes || lease.ValidateName(e.Name) != nil {
 		return nil, fmt.Errorf("`name` must be 1 to %d of A-Z a-z 0-9 . _ : - that begin with a letter or a digit",
 			MaxNameBytes)
 	}
-	if k.sum, err = e.digest(); err != nil {
+	if k.digest, err = e.digest(); err != nil {
 		return nil, err
 	}
 	if k.Verbs, err = parseVerbs(e.Verbs); err != nil {
@@ -96,22 +98,22 @@ func (e *entry) parse() (k *Key, err error) {
 		return nil, err
 	}
 	if !e.MaxLeases.IsZero() {
-		most, err := strconv.ParseUint(e.MaxLeases.Value, 10, 32)
-		if err != nil || most == 0 {
+		limit, err := strconv.ParseUint(e.MaxLeases.Value, 10, 32)
+		if err != nil || limit == 0 {
 			return nil, errors.New("`max_leases` must be a number from 1; leave it out for any number of leases")
 		}
-		k.maxLeases.Store(uint32(most))
+		k.maxLeases.Store(uint32(limit))
 	}
 	if !e.Expires.IsZero() {
-		k.Expires, err = parseEnd(e.Expires.Value)
+		k.Expires, err = parseExpiry(e.Expires.Value)
 	}
 	return k, err
 }
 
-// keyRule matches a valid bearer token (RFC 6750).
-var keyRule = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
+// keyPattern matches a valid bearer token (RFC 6750).
+var keyPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
 
-func (e *entry) digest() (sum [sha256.Size]byte, err error) {
+func (e *fileEntry) digest() (sum [sha256.Size]byte, err error) {
 	if (e.Key == "") == (e.SHA256 == "") {
 		return sum, errors.New("give `key`, or `sha256`, the hex digits of its SHA-256")
 	}
@@ -123,21 +125,21 @@ func (e *entry) digest() (sum [sha256.Size]byte, err error) {
 		}
 		return [sha256.Size]byte(raw), nil
 	}
-	if len(e.Key) < MinKeyBytes || len(e.Key) > MaxKeyBytes || !keyRule.MatchString(e.Key) {
+	if len(e.Key) < MinKeyBytes || len(e.Key) > MaxKeyBytes || !keyPattern.MatchString(e.Key) {
 		return sum, fmt.Errorf("`key` must be %d to %d of A-Z a-z 0-9 . _ ~ + / - (= at its end), drawn at random: "+
 			"take one from `openssl rand -hex 32`", MinKeyBytes, MaxKeyBytes)
 	}
-	if fault := mtls.Weakness(e.Key); fault != "" {
-		return sum, fmt.Errorf("`key` %s: take one from `openssl rand -hex 32`", fault)
+	if weakness := mtls.Weakness(e.Key); weakness != "" {
+		return sum, fmt.Errorf("`key` %s: take one from `openssl rand -hex 32`", weakness)
 	}
 	return sha256.Sum256([]byte(e.Key)), nil
 }
 
 func parseVerbs(words []string) (set Verb, err error) {
 	for _, word := range words {
-		i := slices.IndexFunc(verbs, func(known namedVerb) bool { return known.word == word })
+		i := slices.IndexFunc(verbs, func(known namedVerb) bool { return known.name == word })
 		if i < 0 {
-			return 0, fmt.Errorf("a verb is read, write or admin%s", quoted(word))
+			return 0, fmt.Errorf("a verb is read, write or admin%s", quoteIfSafe(word))
 		}
 		set |= verbs[i].verb
 	}
@@ -147,48 +149,47 @@ func parseVerbs(words []string) (set Verb, err error) {
 	return set, nil
 }
 
-// parsePrefixes returns the prefixes in order; nil for every name.
+// parsePrefixes returns the prefixes in sorted order, or nil if they cover every name.
 func parsePrefixes(list []string) ([]string, error) {
 	if len(list) == 0 || len(list) > MaxPrefixes {
 		return nil, fmt.Errorf("`prefixes` must list the names that the key is for, at most %d: [web, jobs.nightly], "+
 			`or ["*"] for every name`, MaxPrefixes)
 	}
-	if len(list) == 1 && list[0] == everything {
+	if len(list) == 1 && list[0] == wildcard {
 		return nil, nil
 	}
 	for _, p := range list {
-		if lease.ValidName(p) != nil || strings.IndexByte(delimiters, p[len(p)-1]) >= 0 {
+		if lease.ValidateName(p) != nil || strings.IndexByte(delimiters, p[len(p)-1]) >= 0 {
 			return nil, fmt.Errorf("a prefix is the beginning of a name, without the . or : that follows it%s; "+
-				`"*" is every name, and stands alone`, quoted(p))
+				`"*" is every name, and stands alone`, quoteIfSafe(p))
 		}
 	}
-	return outermost(list), nil
+	return minimalPrefixes(list), nil
 }
 
-// outermost sorts prefixes and removes those that another prefix covers.
-func outermost(all []string) []string {
-	slices.Sort(all)
-	all = slices.Compact(all)
-	return slices.DeleteFunc(slices.Clone(all), func(p string) bool {
-		return slices.ContainsFunc(all, func(other string) bool { return other != p && below(other, p) })
+// minimalPrefixes sorts prefixes and removes those that another prefix covers.
+func minimalPrefixes(prefixes []string) []string {
+	slices.Sort(prefixes)
+	prefixes = slices.Compact(prefixes)
+	return slices.DeleteFunc(slices.Clone(prefixes), func(p string) bool {
+		return slices.ContainsFunc(prefixes, func(other string) bool { return other != p && prefixCovers(other, p) })
 	})
 }
 
-// parseEnd returns the time from which a key is refused.
-func parseEnd(s string) (end time.Time, err error) {
-	if end, err = time.Parse(time.DateOnly, s); err != nil {
-		end, err = time.Parse(time.RFC3339, s)
+// parseExpiry parses the time from which a key is rejected.
+func parseExpiry(s string) (expires time.Time, err error) {
+	if expires, err = time.Parse(time.DateOnly, s); err != nil {
+		expires, err = time.Parse(time.RFC3339, s)
 	}
-	if err != nil || end.IsZero() { // that would mean never
-		return end, errors.New("`expires` must be the first day on which the key is refused, such as 2027-01-31, " +
+	if err != nil || expires.IsZero() { // the zero time would mean that the key never expires
+		return expires, errors.New("`expires` must be the first day on which the key is refused, such as 2027-01-31, " +
 			"or a time, such as 2027-01-31T18:00:00Z")
 	}
-	return end, nil
+	return expires, nil
 }
 
-// quoted returns a word of the file for an error message. It returns "" for a word that is long
-// enough to be a key.
-func quoted(word string) string {
+// quoteIfSafe quotes a word from the file for an error message. It returns "" if the word is long enough to be a key.
+func quoteIfSafe(word string) string {
 	if word == "" || len(word) > MaxNameBytes {
 		return ""
 	}

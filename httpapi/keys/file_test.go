@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
-// Keys of these tests. None of them may be seen in any error.
+// The keys used in these tests. None of them may appear in an error.
 const (
 	webKey   = "WEBKEY-3b1f7c9e5a2d4086b7e1c3f5a9d2"
 	opsKey   = "OPSKEY-90d1e2f3a4b5c6d7e8f9a0b1c2d3"
@@ -22,17 +22,17 @@ func digest(key string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func entry(name, key, verbs, prefixes string) string {
+func fileEntry(name, key, verbs, prefixes string) string {
 	return fmt.Sprintf("  - name: %s\n    key: %s\n    verbs: %s\n    prefixes: %s\n", name, key, verbs, prefixes)
 }
 
-func load(file []byte) (*keys.Ring, error) {
-	ring := new(keys.Ring)
+func load(file []byte) (*keys.Keyring, error) {
+	ring := new(keys.Keyring)
 	return ring, ring.Load(file)
 }
 
-func TestFileIsTakenWhole(t *testing.T) {
-	ring, err := load([]byte("# who may call\nkeys:\n" + entry("web", webKey, "[read, write]", "[web, shared.config]") +
+func TestLoad_ValidFile_LoadsAllKeys(t *testing.T) {
+	ring, err := load([]byte("# who may call\nkeys:\n" + fileEntry("web", webKey, "[read, write]", "[web, shared.config]") +
 		"  - name: ops\n    sha256: " + strings.ToUpper(digest(opsKey)) + "\n    verbs: [admin]\n    prefixes: [\"*\"]\n"))
 	if err != nil {
 		t.Fatal(err)
@@ -41,12 +41,12 @@ func TestFileIsTakenWhole(t *testing.T) {
 	if web == nil || ops == nil || web == ops || ring.Len() != 2 {
 		t.Fatalf("found %v and %v of %d", web, ops, ring.Len())
 	}
-	if web.Name != "web" || !web.May(keys.Read) || !web.May(keys.Write) || web.May(keys.Admin) ||
-		web.Verbs.String() != "read, write" || web.Prefixes() != "shared.config, web" {
-		t.Errorf("web: %s may %s below %s", web.Name, web.Verbs, web.Prefixes())
+	if web.Name != "web" || !web.HasAnyVerb(keys.Read) || !web.HasAnyVerb(keys.Write) || web.HasAnyVerb(keys.Admin) ||
+		web.Verbs.String() != "read, write" || web.DescribePrefixes() != "shared.config, web" {
+		t.Errorf("web: %s may %s below %s", web.Name, web.Verbs, web.DescribePrefixes())
 	}
-	if ops.May(keys.Read|keys.Write) || !ops.May(keys.Write|keys.Admin) || !ops.ReachesAll() || ops.Prefixes() != "*" {
-		t.Errorf("ops may %s below %s: no verb implies another", ops.Verbs, ops.Prefixes())
+	if ops.HasAnyVerb(keys.Read|keys.Write) || !ops.HasAnyVerb(keys.Write|keys.Admin) || !ops.AllowsAllNames() || ops.DescribePrefixes() != "*" {
+		t.Errorf("ops may %s below %s: no verb implies another", ops.Verbs, ops.DescribePrefixes())
 	}
 	for _, wrong := range []string{"", webKey + "x", webKey[:len(webKey)-1], strings.ToLower(webKey), otherKey,
 		digest(opsKey)} {
@@ -56,8 +56,8 @@ func TestFileIsTakenWhole(t *testing.T) {
 	}
 }
 
-func TestLoad_FaultyFile_NamesEntryAndRepeatsNoKey(t *testing.T) {
-	good := entry("web", webKey, "[read]", "[web]")
+func TestLoad_InvalidFile_NamesEntryWithoutLeakingKey(t *testing.T) {
+	good := fileEntry("web", webKey, "[read]", "[web]")
 	long := strings.Repeat("k", keys.MaxKeyBytes+1)
 	for name, tc := range map[string]struct{ file, want string }{
 		"nothing":               {"", "the file has 0 keys below `keys:`"},
@@ -76,29 +76,29 @@ func TestLoad_FaultyFile_NamesEntryAndRepeatsNoKey(t *testing.T) {
 		"a key for a field":     {"keys:\n" + good + "    " + otherKey + ": 1\n", "line 6: not YAML"},
 		"a field twice":         {"keys:\n" + good + "    key: " + otherKey + "\n", "line 6: not YAML, a field that is unknown or given twice"},
 		"no name":               {"keys:\n  - key: " + webKey + "\n    verbs: [read]\n    prefixes: [web]\n", "key 1: `name` must be 1 to 31 of"},
-		"a bad name":            {"keys:\n" + entry("'a b'", webKey, "[read]", "[web]"), "key 1 (\"a b\"): `name` must be 1 to 31 of"},
-		"name and key swapped":  {"keys:\n" + entry(webKey, "web", "[read]", "[web]"), "key 1: `name` must be 1 to 31 of"},
+		"a bad name":            {"keys:\n" + fileEntry("'a b'", webKey, "[read]", "[web]"), "key 1 (\"a b\"): `name` must be 1 to 31 of"},
+		"name and key swapped":  {"keys:\n" + fileEntry(webKey, "web", "[read]", "[web]"), "key 1: `name` must be 1 to 31 of"},
 		"no key":                {"keys:\n  - name: web\n    verbs: [read]\n    prefixes: [web]\n", "key 1 (\"web\"): give `key`, or `sha256`"},
-		"an empty key":          {"keys:\n" + entry("web", "''", "[read]", "[web]"), "give `key`, or `sha256`"},
-		"a short key":           {"keys:\n" + entry("web", webKey[:31], "[read]", "[web]"), "`key` must be 32 to 256"},
-		"a long key":            {"keys:\n" + entry("web", long, "[read]", "[web]"), "`key` must be 32 to 256"},
-		"a key with a space":    {"keys:\n" + entry("web", webKey+" x", "[read]", "[web]"), "`key` must be 32 to 256"},
-		"a key that is a list":  {"keys:\n" + entry("web", "["+webKey+"]", "[read]", "[web]"), "line 3: not YAML"},
+		"an empty key":          {"keys:\n" + fileEntry("web", "''", "[read]", "[web]"), "give `key`, or `sha256`"},
+		"a short key":           {"keys:\n" + fileEntry("web", webKey[:31], "[read]", "[web]"), "`key` must be 32 to 256"},
+		"a long key":            {"keys:\n" + fileEntry("web", long, "[read]", "[web]"), "`key` must be 32 to 256"},
+		"a key with a space":    {"keys:\n" + fileEntry("web", webKey+" x", "[read]", "[web]"), "`key` must be 32 to 256"},
+		"a key that is a list":  {"keys:\n" + fileEntry("web", "["+webKey+"]", "[read]", "[web]"), "line 3: not YAML"},
 		"both":                  {"keys:\n" + good + "    sha256: " + digest(webKey) + "\n", "give `key`, or `sha256`"},
 		"a short digest":        {"keys:\n  - {name: web, sha256: " + digest(webKey)[2:] + ", verbs: [read], prefixes: [web]}\n", "`sha256` must be the 64 hex digits"},
 		"a digest of no digits": {"keys:\n  - {name: web, sha256: " + strings.Repeat("xy", 32) + ", verbs: [read], prefixes: [web]}\n", "`sha256` must be the 64 hex digits"},
 		"no verbs":              {"keys:\n  - {name: web, key: " + webKey + ", prefixes: [web]}\n", "`verbs` must list what the key may do"},
-		"verbs as a word":       {"keys:\n" + entry("web", webKey, "read", "[web]"), "line 4: not YAML"},
-		"no verb":               {"keys:\n" + entry("web", webKey, "[]", "[web]"), "`verbs` must list"},
-		"an unknown verb":       {"keys:\n" + entry("web", webKey, "[read, delete]", "[web]"), "a verb is read, write or admin (\"delete\")"},
-		"a verb in capitals":    {"keys:\n" + entry("web", webKey, "[Read]", "[web]"), "a verb is read, write or admin (\"Read\")"},
+		"verbs as a word":       {"keys:\n" + fileEntry("web", webKey, "read", "[web]"), "line 4: not YAML"},
+		"no verb":               {"keys:\n" + fileEntry("web", webKey, "[]", "[web]"), "`verbs` must list"},
+		"an unknown verb":       {"keys:\n" + fileEntry("web", webKey, "[read, delete]", "[web]"), "a verb is read, write or admin (\"delete\")"},
+		"a verb in capitals":    {"keys:\n" + fileEntry("web", webKey, "[Read]", "[web]"), "a verb is read, write or admin (\"Read\")"},
 		"no prefixes":           {"keys:\n  - {name: web, key: " + webKey + ", verbs: [read]}\n", "`prefixes` must list the names that the key is for"},
-		"no prefix":             {"keys:\n" + entry("web", webKey, "[read]", "[]"), "`prefixes` must list"},
-		"an empty prefix":       {"keys:\n" + entry("web", webKey, "[read]", "['']"), "a prefix is the beginning of a name"},
-		"a prefix of nothing":   {"keys:\n" + entry("web", webKey, "[read]", "[~]"), "`prefixes` must list"},
-		"all and more":          {"keys:\n" + entry("web", webKey, "[read]", "['*', web]"), "(\"*\"); \"*\" is every name, and stands alone"},
-		"a pattern":             {"keys:\n" + entry("web", webKey, "[read]", "['web.*']"), "a prefix is the beginning of a name"},
-		"a prefix with its dot": {"keys:\n" + entry("web", webKey, "[read]", "['web.']"), "a prefix is the beginning of a name, without the . or :"},
+		"no prefix":             {"keys:\n" + fileEntry("web", webKey, "[read]", "[]"), "`prefixes` must list"},
+		"an empty prefix":       {"keys:\n" + fileEntry("web", webKey, "[read]", "['']"), "a prefix is the beginning of a name"},
+		"a prefix of nothing":   {"keys:\n" + fileEntry("web", webKey, "[read]", "[~]"), "`prefixes` must list"},
+		"all and more":          {"keys:\n" + fileEntry("web", webKey, "[read]", "['*', web]"), "(\"*\"); \"*\" is every name, and stands alone"},
+		"a pattern":             {"keys:\n" + fileEntry("web", webKey, "[read]", "['web.*']"), "a prefix is the beginning of a name"},
+		"a prefix with its dot": {"keys:\n" + fileEntry("web", webKey, "[read]", "['web.']"), "a prefix is the beginning of a name, without the . or :"},
 		"no leases":             {"keys:\n" + good + "    max_leases: 0\n", "`max_leases` must be a number from 1"},
 		"a quota of words":      {"keys:\n" + good + "    max_leases: many\n", "`max_leases` must be a number from 1"},
 		"too many leases":       {"keys:\n" + good + "    max_leases: 4294967296\n", "`max_leases` must be a number from 1"},
@@ -108,8 +108,8 @@ func TestLoad_FaultyFile_NamesEntryAndRepeatsNoKey(t *testing.T) {
 		"an end of no words":    {"keys:\n" + good + "    expires: ''\n", "`expires` must be the first day"},
 		"an end at zero":        {"keys:\n" + good + "    expires: 0001-01-01\n", "`expires` must be the first day"},
 		"an end in words":       {"keys:\n" + good + "    expires: tomorrow\n", "`expires` must be the first day"},
-		"a typed key":           {"keys:\n" + entry("web", strings.Repeat("k", 31)+"1", "[read]", "[web]"), "`key` has only 2 different characters"},
-		"one name for two":      {"keys:\n" + good + entry("web", otherKey, "[read]", "[web]"), "key 2 (\"web\"): it has the name of another key"},
+		"a typed key":           {"keys:\n" + fileEntry("web", strings.Repeat("k", 31)+"1", "[read]", "[web]"), "`key` has only 2 different characters"},
+		"one name for two":      {"keys:\n" + good + fileEntry("web", otherKey, "[read]", "[web]"), "key 2 (\"web\"): it has the name of another key"},
 		"one key for two":       {"keys:\n" + good + "  - {name: b, sha256: " + digest(webKey) + ", verbs: [read], prefixes: [web]}\n", "key 2 (\"b\"): it has the name of another key, or is the same as (\"web\")"},
 	} {
 		_, err := load([]byte(tc.file))
@@ -128,30 +128,30 @@ func TestLoad_FaultyFile_NamesEntryAndRepeatsNoKey(t *testing.T) {
 	}
 }
 
-func TestLoad_SeveralFaultyKeys_NamesEach(t *testing.T) {
+func TestLoad_SeveralInvalidKeys_NamesEach(t *testing.T) {
 	_, err := load([]byte("keys:\n" + strings.Repeat("  - {}\n", 3)))
 	if err == nil || strings.Count(err.Error(), "key ") != 3 {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestFilesAreBounded(t *testing.T) {
+func TestLoad_EnforcesSizeLimits(t *testing.T) {
 	many := &strings.Builder{}
 	many.WriteString("keys:\n")
 	for i := range keys.MaxKeys + 1 {
-		many.WriteString(entry(fmt.Sprint("k", i), fmt.Sprintf("%s-%d", webKey, i), "[read]", "[web]"))
+		many.WriteString(fileEntry(fmt.Sprint("k", i), fmt.Sprintf("%s-%d", webKey, i), "[read]", "[web]"))
 	}
 	prefixes := "[p" + strings.Repeat(", p", keys.MaxPrefixes) + "]"
 	for want, file := range map[string]string{
 		"larger than 1048576 bytes": "#" + strings.Repeat("x", keys.MaxFileBytes),
 		"the file has 257 keys":     many.String(),
-		"`prefixes` must list":      "keys:\n" + entry("web", webKey, "[read]", prefixes),
+		"`prefixes` must list":      "keys:\n" + fileEntry("web", webKey, "[read]", prefixes),
 	} {
 		if _, err := load([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
-	all := strings.TrimSuffix(many.String(), entry(fmt.Sprint("k", keys.MaxKeys),
+	all := strings.TrimSuffix(many.String(), fileEntry(fmt.Sprint("k", keys.MaxKeys),
 		fmt.Sprintf("%s-%d", webKey, keys.MaxKeys), "[read]", "[web]"))
 	ring, err := load([]byte(all))
 	if err != nil || ring.Len() != keys.MaxKeys {

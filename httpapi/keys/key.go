@@ -13,16 +13,16 @@ import (
 // Verb is a permission of a key, or a set of permissions.
 type Verb uint8
 
-// The verbs. None implies another.
+// The verbs are independent: none implies another.
 const (
-	Read  Verb = 1 << iota // read locks, elections, leases, events, the group and metrics
+	Read  Verb = 1 << iota // read locks, elections, leases, events, cluster status and metrics
 	Write                  // acquire, renew and release
-	Admin                  // forced releases and the removal of members
+	Admin                  // force releases and remove members
 )
 
 type namedVerb struct {
 	verb Verb
-	word string
+	name string
 }
 
 var verbs = []namedVerb{{Read, "read"}, {Write, "write"}, {Admin, "admin"}}
@@ -32,50 +32,50 @@ func (v Verb) String() string {
 	var words []string
 	for _, known := range verbs {
 		if v&known.verb != 0 {
-			words = append(words, known.word)
+			words = append(words, known.name)
 		}
 	}
 	return strings.Join(words, ", ")
 }
 
-// everything is the prefix that covers every name.
-const everything = "*"
+// wildcard is the prefix that covers every name.
+const wildcard = "*"
 
 // delimiters are the characters that may follow a prefix in a name.
 const delimiters = ".:"
 
-// Key is one API key, as defined in the file. Only its quota changes. It may be used concurrently.
+// Key is one API key, as defined in the access file. It is immutable except for its quota, and safe for concurrent
+// use.
 type Key struct {
 	Name    string    // for logs; not secret
 	Verbs   Verb      // all permissions
-	Expires time.Time // zero: never
-	// Life ends when the key expires, or when a new file omits it or changes its permissions.
-	Life context.Context
+	Expires time.Time // zero if the key never expires
+	// Context is canceled when the key expires, or when a new file omits it or changes its permissions.
+	Context context.Context
 
-	maxLeases atomic.Uint32 // at a time; 0: unlimited
-	sum       [sha256.Size]byte
-	prefixes  []string // sorted, none below another; nil: every name
-	end       context.CancelFunc
+	maxLeases atomic.Uint32 // concurrent leases; 0 means unlimited
+	digest    [sha256.Size]byte
+	prefixes  []string // sorted, with none covering another; nil means every name
+	cancel    context.CancelFunc
 }
 
-// Unrestricted stands for the key of a caller that needs none. It may do everything with every
-// name.
-var Unrestricted = &Key{Verbs: Read | Write | Admin, Life: context.Background()}
+// Unrestricted is the key of a caller that does not need one. It has every verb and covers every name.
+var Unrestricted = &Key{Verbs: Read | Write | Admin, Context: context.Background()}
 
-// Scoped returns a key that may read the names covered by some prefixes, or all names if there are
-// none. It stands for the key of a caller that another sidecar has authorised.
+// Scoped returns a key that may read the names covered by prefixes, or all names if there are none. It represents a
+// caller that another node has already authorized.
 func Scoped(prefixes []string) *Key {
-	return &Key{Verbs: Read, prefixes: prefixes, Life: context.Background()}
+	return &Key{Verbs: Read, prefixes: prefixes, Context: context.Background()}
 }
 
-// Scope returns the prefixes of the key, for Scoped.
+// Scope returns the key's prefixes in the form that Scoped accepts.
 func (k *Key) Scope() []string { return k.prefixes }
 
-// May reports whether the key has at least one of the verbs.
-func (k *Key) May(oneOf Verb) bool { return k.Verbs&oneOf != 0 }
+// HasAnyVerb reports whether the key has at least one of the verbs.
+func (k *Key) HasAnyVerb(oneOf Verb) bool { return k.Verbs&oneOf != 0 }
 
-// Quota returns the account in which leases of the key count, and their limit. Both are zero if the
-// number is not limited.
+// Quota returns the account that the key's leases are charged to, and the maximum number of leases. Both are zero if
+// the number is unlimited.
 func (k *Key) Quota() (account string, leases uint32) {
 	if leases = k.maxLeases.Load(); leases > 0 {
 		account = k.Name
@@ -83,79 +83,79 @@ func (k *Key) Quota() (account string, leases uint32) {
 	return account, leases
 }
 
-// ReachesAll reports whether the key covers every name.
-func (k *Key) ReachesAll() bool { return k.prefixes == nil }
+// AllowsAllNames reports whether the key covers every name.
+func (k *Key) AllowsAllNames() bool { return k.prefixes == nil }
 
-// Reaches reports whether the key covers a name. It does if one of its prefixes is the whole name,
-// or is followed by a delimiter in the name.
-func (k *Key) Reaches(name string) bool {
+// AllowsName reports whether the key covers name, that is, whether one of its prefixes equals name or is followed in
+// name by a delimiter.
+func (k *Key) AllowsName(name string) bool {
 	if k.prefixes == nil {
 		return true
 	}
-	return slices.ContainsFunc(k.prefixes, func(prefix string) bool { return below(prefix, name) })
+	return slices.ContainsFunc(k.prefixes, func(prefix string) bool { return prefixCovers(prefix, name) })
 }
 
-func below(prefix, name string) bool {
+func prefixCovers(prefix, name string) bool {
 	rest, ok := strings.CutPrefix(name, prefix)
 	return ok && (rest == "" || strings.IndexByte(delimiters, rest[0]) >= 0)
 }
 
-// Prefixes returns the prefixes of the key, for messages.
-func (k *Key) Prefixes() string {
+// DescribePrefixes formats the key's prefixes for use in messages.
+func (k *Key) DescribePrefixes() string {
 	if k.prefixes == nil {
-		return everything
+		return wildcard
 	}
-	if more := len(k.prefixes) - maxShown; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(k.prefixes[:maxShown], ", "), more)
+	if more := len(k.prefixes) - maxPrefixesShown; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(k.prefixes[:maxPrefixesShown], ", "), more)
 	}
 	return strings.Join(k.prefixes, ", ")
 }
 
-// Span is a range of names in their order: all names that begin with From or, if One is set, only
-// the name From.
-type Span struct {
-	From string
-	One  bool
+// NameRange is a contiguous range of sorted names: all names that start with Prefix or, if Exact is set, only the
+// name Prefix itself.
+type NameRange struct {
+	Prefix string
+	Exact  bool
 }
 
-// Spans returns the names with a prefix that the key covers, as sorted spans that do not overlap.
-// It returns none if the key covers no such name.
-func (k *Key) Spans(prefix string) []Span {
+// NameRanges returns the names that start with prefix and are covered by the key, as sorted, non-overlapping ranges.
+// The result is empty if the key covers no such name.
+func (k *Key) NameRanges(prefix string) []NameRange {
 	if k.prefixes == nil {
-		return []Span{{From: prefix}}
+		return []NameRange{{Prefix: prefix}}
 	}
-	var spans []Span
+	var ranges []NameRange
 	for _, own := range k.prefixes {
 		switch {
 		case strings.HasPrefix(own, prefix):
-			spans = append(spans, Span{From: own, One: true})
+			ranges = append(ranges, NameRange{Prefix: own, Exact: true})
 			for i := range len(delimiters) {
-				spans = append(spans, Span{From: own + delimiters[i:i+1]})
+				ranges = append(ranges, NameRange{Prefix: own + delimiters[i:i+1]})
 			}
-		case below(own, prefix):
-			spans = append(spans, Span{From: prefix})
+		case prefixCovers(own, prefix):
+			ranges = append(ranges, NameRange{Prefix: prefix})
 		}
 	}
-	slices.SortFunc(spans, func(a, b Span) int { return strings.Compare(a.From, b.From) })
-	return spans
+	slices.SortFunc(ranges, func(a, b NameRange) int { return strings.Compare(a.Prefix, b.Prefix) })
+	return ranges
 }
 
-// Common returns the longest common prefix of all names in spans.
-func Common(spans []Span) string {
-	if len(spans) == 0 {
+// CommonPrefix returns the longest common prefix of all names in ranges.
+func CommonPrefix(ranges []NameRange) string {
+	if len(ranges) == 0 {
 		return ""
 	}
-	common := spans[0].From
-	for _, s := range spans[1:] {
-		for !strings.HasPrefix(s.From, common) {
+	common := ranges[0].Prefix
+	for _, s := range ranges[1:] {
+		for !strings.HasPrefix(s.Prefix, common) {
 			common = common[:len(common)-1]
 		}
 	}
 	return common
 }
 
-// same reports whether two entries are the same key with the same name and permissions.
-func (k *Key) same(other *Key) bool {
-	return k.Name == other.Name && k.sum == other.sum && k.Verbs == other.Verbs && k.Expires.Equal(other.Expires) &&
-		slices.Equal(k.prefixes, other.prefixes) && k.ReachesAll() == other.ReachesAll()
+// equal reports whether two entries are the same key with the same name and permissions.
+func (k *Key) equal(other *Key) bool {
+	return k.Name == other.Name && k.digest == other.digest && k.Verbs == other.Verbs && k.Expires.Equal(other.Expires) &&
+		slices.Equal(k.prefixes, other.prefixes) && k.AllowsAllNames() == other.AllowsAllNames()
 }

@@ -11,31 +11,30 @@ import (
 
 func keyFor(t *testing.T, prefixes string) *keys.Key {
 	t.Helper()
-	ring, err := load([]byte("keys:\n" + entry("web", webKey, "[read]", prefixes)))
+	ring, err := load([]byte("keys:\n" + fileEntry("web", webKey, "[read]", prefixes)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return ring.Find(webKey)
 }
 
-func TestPrefixMatchesTheNameItselfOrAtADelimiter(t *testing.T) {
+func TestAllowsName_MatchesExactNameOrAtDelimiter(t *testing.T) {
 	k := keyFor(t, "[web, a.b]")
 	for name, want := range map[string]bool{
 		"web": true, "web.1": true, "web:1": true, "web.": true, "web.1.2": true, "a.b": true, "a.b.c": true, "a.b:c": true,
 		"web-1": false, "web_1": false, "website": false, "we": false, "w": false, "": false, "Web": false, "x.web": false, "a": false, "a.bc": false, "a:b": false,
 	} {
-		if k.Reaches(name) != want {
+		if k.AllowsName(name) != want {
 			t.Errorf("%q: %v", name, !want)
 		}
 	}
-	if all := keyFor(t, `["*"]`); !all.Reaches("anything") || !all.Reaches("") {
+	if all := keyFor(t, `["*"]`); !all.AllowsName("anything") || !all.AllowsName("") {
 		t.Error("* is not every name")
 	}
 }
 
-// TestSpansAreExactlyTheNamesThatTheKeyReaches: a list reads the spans, one after the other, and
-// must show what the key may see, all of it, and in order.
-func TestSpansAreExactlyTheNamesThatTheKeyReaches(t *testing.T) {
+// A list reads the ranges one after another, and must return every name that the key may see, in order.
+func TestNameRanges_CoverExactlyAllowedNames(t *testing.T) {
 	var names []string
 	letters := []string{"a", "b", ".", ":", "-", "A", "_", "0"}
 	for _, one := range letters[:2] {
@@ -54,19 +53,19 @@ func TestSpansAreExactlyTheNamesThatTheKeyReaches(t *testing.T) {
 		for _, prefix := range append([]string{"", "c"}, names[:60]...) {
 			var want, got []string
 			for _, n := range names {
-				if strings.HasPrefix(n, prefix) && k.Reaches(n) {
+				if strings.HasPrefix(n, prefix) && k.AllowsName(n) {
 					want = append(want, n)
 				}
 			}
-			spans := k.Spans(prefix)
+			spans := k.NameRanges(prefix)
 			for _, s := range spans {
 				for _, n := range names {
-					if n == s.From || !s.One && strings.HasPrefix(n, s.From) {
+					if n == s.Prefix || !s.Exact && strings.HasPrefix(n, s.Prefix) {
 						got = append(got, n)
 					}
 				}
-				if !strings.HasPrefix(s.From, keys.Common(spans)) {
-					t.Errorf("%s: %q does not begin with the common %q", prefixes, s.From, keys.Common(spans))
+				if !strings.HasPrefix(s.Prefix, keys.CommonPrefix(spans)) {
+					t.Errorf("%s: %q does not begin with the common %q", prefixes, s.Prefix, keys.CommonPrefix(spans))
 				}
 			}
 			if !slices.Equal(got, want) {
@@ -75,18 +74,18 @@ func TestSpansAreExactlyTheNamesThatTheKeyReaches(t *testing.T) {
 		}
 	}
 	for prefixes, want := range map[string]string{"[web.a, web.b]": "web.", "[web]": "web", "[a, b]": "", `["*"]`: ""} {
-		if got := keys.Common(keyFor(t, prefixes).Spans("")); got != want {
+		if got := keys.CommonPrefix(keyFor(t, prefixes).NameRanges("")); got != want {
 			t.Errorf("%s have %q in common, want %q", prefixes, got, want)
 		}
 	}
 }
 
-func TestManyPrefixesAreNotAllShown(t *testing.T) {
+func TestDescribePrefixes_TruncatesLongList(t *testing.T) {
 	var list []string
 	for i := range 12 {
 		list = append(list, fmt.Sprintf("p%02d", i))
 	}
-	if got, want := keyFor(t, "["+strings.Join(list, ", ")+"]").Prefixes(),
+	if got, want := keyFor(t, "["+strings.Join(list, ", ")+"]").DescribePrefixes(),
 		"p00, p01, p02, p03, p04, p05, p06, p07 and 4 more"; got != want {
 		t.Errorf("%s", got)
 	}

@@ -13,67 +13,66 @@ import (
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 )
 
-// Ring is the set of keys that are in effect. The zero value has none. It is safe for concurrent
-// use.
-type Ring struct {
-	// Changed, if set, is called when a file has other keys than the one before, with the names of those that it
-	// lacks and of those that are new. A key that has changed is in both, also if only its quota has.
-	Changed func(ended, added []string)
+// Keyring is the set of keys currently in effect. The zero value is an empty keyring. It is safe for concurrent use.
+type Keyring struct {
+	// OnChange, if set, is called when a reload changes the keys, with the names of the removed and the added keys. A
+	// modified key appears in both lists, even if only its quota changed.
+	OnChange func(ended, added []string)
 
-	loading sync.Mutex
-	keys    atomic.Value // []*Key
+	loadMu sync.Mutex
+	keys   atomic.Value // []*Key
 }
 
-// Load replaces all keys with those in the content of a file. The Life of each removed or changed
-// key ends. After an error the previous keys stay in effect. The error contains no secret.
-func (r *Ring) Load(file []byte) error {
-	loaded, err := parse(file)
+// Load replaces all keys with those in the given file content, and cancels the Context of each removed or changed
+// key. On error, the previous keys stay in effect. The error never contains a secret.
+func (r *Keyring) Load(file []byte) error {
+	loaded, err := parseFile(file)
 	if err != nil {
 		return err
 	}
-	r.loading.Lock()
-	defer r.loading.Unlock()
-	before := r.all()
-	stay, ended, added := map[*Key]bool{}, []string{}, []string{}
+	r.loadMu.Lock()
+	defer r.loadMu.Unlock()
+	previous := r.all()
+	retained, removed, added := map[*Key]bool{}, []string{}, []string{}
 	for i, k := range loaded {
-		if at := slices.IndexFunc(before, k.same); at >= 0 {
-			old := before[at]
+		if at := slices.IndexFunc(previous, k.equal); at >= 0 {
+			old := previous[at]
 			quota := k.maxLeases.Load()
-			if old.maxLeases.Swap(quota) != quota { // for open pipelines too
-				ended, added = append(ended, k.Name), append(added, k.Name)
+			if old.maxLeases.Swap(quota) != quota { // update in place, so that open pipelines see it too
+				removed, added = append(removed, k.Name), append(added, k.Name)
 			}
-			loaded[i], stay[old] = old, true
+			loaded[i], retained[old] = old, true
 			continue
 		}
-		k.live()
+		k.initContext()
 		added = append(added, k.Name)
 	}
-	// Store first: a client that reconnects after the end of its key's Life must be checked against
-	// the new file.
+	// Store the new keys first: a client that reconnects because its key's Context was canceled must be checked
+	// against the new file.
 	r.keys.Store(loaded)
-	for _, old := range before {
-		if !stay[old] {
-			old.end()
-			ended = append(ended, old.Name)
+	for _, old := range previous {
+		if !retained[old] {
+			old.cancel()
+			removed = append(removed, old.Name)
 		}
 	}
-	if r.Changed != nil && len(before) > 0 && len(ended)+len(added) > 0 {
-		r.Changed(ended, added)
+	if r.OnChange != nil && len(previous) > 0 && len(removed)+len(added) > 0 {
+		r.OnChange(removed, added)
 	}
 	return nil
 }
 
-func (k *Key) live() {
+func (k *Key) initContext() {
 	if k.Expires.IsZero() {
-		k.Life, k.end = context.WithCancel(context.Background())
+		k.Context, k.cancel = context.WithCancel(context.Background())
 	} else {
-		k.Life, k.end = context.WithDeadline(context.Background(), k.Expires)
+		k.Context, k.cancel = context.WithDeadline(context.Background(), k.Expires)
 	}
 }
 
-// ExpireSoon names the keys that expire within mtls.ExpiryWarning, with their dates. It returns "" if there are
-// none. A nil Ring has none.
-func (r *Ring) ExpireSoon(now time.Time) string {
+// ExpiryWarning returns a message that lists the keys that expire within mtls.ExpiryWarning, with their dates, or ""
+// if there are none. A nil Keyring has no keys.
+func (r *Keyring) ExpiryWarning(now time.Time) string {
 	var soon []string
 	for _, k := range r.all() {
 		if left := k.Expires.Sub(now); left > 0 && left < mtls.ExpiryWarning {
@@ -87,10 +86,10 @@ func (r *Ring) ExpireSoon(now time.Time) string {
 		"; give their callers others, or change `expires` in the access file"
 }
 
-// Len returns the number of keys. A nil Ring has none.
-func (r *Ring) Len() int { return len(r.all()) }
+// Len returns the number of keys. A nil Keyring has no keys.
+func (r *Keyring) Len() int { return len(r.all()) }
 
-func (r *Ring) all() []*Key {
+func (r *Keyring) all() []*Key {
 	if r == nil {
 		return nil
 	}
@@ -98,13 +97,13 @@ func (r *Ring) all() []*Key {
 	return keys
 }
 
-// Find returns the key that a caller has sent, or nil if it is unknown. Its duration reveals
-// nothing about the keys: it compares digests in constant time, and always all of them.
-func (r *Ring) Find(sent string) *Key {
+// Find returns the key that a caller presented, or nil if it is unknown. Its timing reveals nothing about the keys,
+// because it always compares all digests in constant time.
+func (r *Keyring) Find(sent string) *Key {
 	sum, keys := sha256.Sum256([]byte(sent)), r.all()
 	found := -1
 	for i := range keys {
-		found = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(sum[:], keys[i].sum[:]), i, found)
+		found = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(sum[:], keys[i].digest[:]), i, found)
 	}
 	if found < 0 {
 		return nil

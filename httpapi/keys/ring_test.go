@@ -11,40 +11,40 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
-func TestBrokenFileLeavesTheKeysBeforeInForce(t *testing.T) {
-	ring, err := load([]byte("keys:\n" + entry("web", webKey, "[read]", "[web]")))
+func TestLoad_InvalidFile_KeepsPreviousKeys(t *testing.T) {
+	ring, err := load([]byte("keys:\n" + fileEntry("web", webKey, "[read]", "[web]")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	web := ring.Find(webKey)
-	for _, broken := range []string{"", "keys: []", "keys:\n" + entry("ops", opsKey, "[read]", "[web]") +
-		entry("short", "x", "[read]", "[web]")} {
+	for _, broken := range []string{"", "keys: []", "keys:\n" + fileEntry("ops", opsKey, "[read]", "[web]") +
+		fileEntry("short", "x", "[read]", "[web]")} {
 		if err := ring.Load([]byte(broken)); err == nil {
 			t.Errorf("accepted: %q", broken)
 		}
 	}
-	if ring.Find(webKey) != web || web.Life.Err() != nil || ring.Find(opsKey) != nil {
+	if ring.Find(webKey) != web || web.Context.Err() != nil || ring.Find(opsKey) != nil {
 		t.Error("a broken file changed the keys in force")
 	}
 }
 
-func TestLifeOfAKeyEndsWithItsRights(t *testing.T) {
-	before := entry("web", webKey, "[read, write]", "[web, jobs]")
+func TestLoad_PermissionsChanged_CancelsKeyContext(t *testing.T) {
+	before := fileEntry("web", webKey, "[read, write]", "[web, jobs]")
 	for name, tc := range map[string]struct {
 		after string
 		stays bool
 	}{
 		"nothing changed":            {before, true},
-		"another key came":           {before + entry("ops", opsKey, "[read]", "['*']"), true},
-		"another order":              {entry("ops", opsKey, "[read]", "['*']") + entry("web", webKey, "[write, read]", "[jobs, web]"), true},
+		"another key came":           {before + fileEntry("ops", opsKey, "[read]", "['*']"), true},
+		"another order":              {fileEntry("ops", opsKey, "[read]", "['*']") + fileEntry("web", webKey, "[write, read]", "[jobs, web]"), true},
 		"its digest instead":         {"  - {name: web, sha256: " + digest(webKey) + ", verbs: [read, write], prefixes: [web, jobs]}\n", true},
-		"it is gone":                 {entry("ops", opsKey, "[read]", "['*']"), false},
-		"a verb less":                {entry("web", webKey, "[read]", "[web, jobs]"), false},
-		"a prefix less":              {entry("web", webKey, "[read, write]", "[web]"), false},
-		"every name":                 {entry("web", webKey, "[read, write]", "['*']"), false},
-		"another name":               {entry("www", webKey, "[read, write]", "[web, jobs]"), false},
-		"another key of the name":    {entry("web", otherKey, "[read, write]", "[web, jobs]"), false},
-		"another key took its place": {entry("web", otherKey, "[read, write]", "[web, jobs]") + entry("old", webKey, "[read, write]", "[web, jobs]"), false},
+		"it is gone":                 {fileEntry("ops", opsKey, "[read]", "['*']"), false},
+		"a verb less":                {fileEntry("web", webKey, "[read]", "[web, jobs]"), false},
+		"a prefix less":              {fileEntry("web", webKey, "[read, write]", "[web]"), false},
+		"every name":                 {fileEntry("web", webKey, "[read, write]", "['*']"), false},
+		"another name":               {fileEntry("www", webKey, "[read, write]", "[web, jobs]"), false},
+		"another key of the name":    {fileEntry("web", otherKey, "[read, write]", "[web, jobs]"), false},
+		"another key took its place": {fileEntry("web", otherKey, "[read, write]", "[web, jobs]") + fileEntry("old", webKey, "[read, write]", "[web, jobs]"), false},
 	} {
 		ring, err := load([]byte("keys:\n" + before))
 		if err != nil {
@@ -54,21 +54,21 @@ func TestLifeOfAKeyEndsWithItsRights(t *testing.T) {
 		if err := ring.Load([]byte("keys:\n" + tc.after)); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if stays := web.Life.Err() == nil; stays != tc.stays || stays != (ring.Find(webKey) == web) {
+		if stays := web.Context.Err() == nil; stays != tc.stays || stays != (ring.Find(webKey) == web) {
 			t.Errorf("%s: its life goes on: %v", name, stays)
 		}
-		if now := ring.Find(webKey); now != nil && now.Life.Err() != nil {
+		if now := ring.Find(webKey); now != nil && now.Context.Err() != nil {
 			t.Errorf("%s: a key in force has no life", name)
 		}
 	}
 }
 
-func TestLoad_AnotherFile_NamesWhatChanged(t *testing.T) {
+func TestLoad_ChangedFile_ReportsChangedKeys(t *testing.T) {
 	var got [][]string
-	ring := &keys.Ring{Changed: func(ended, added []string) { got = append(got, ended, added) }}
-	web, ops := entry("web", webKey, "[read]", "[web]"), entry("ops", opsKey, "[read]", "[web]")
-	last := entry("ops", webKey, "[read]", "[web]")
-	for _, file := range []string{web + ops, ops + entry("jobs", otherKey, "[read]", "[web]"), last, last,
+	ring := &keys.Keyring{OnChange: func(ended, added []string) { got = append(got, ended, added) }}
+	web, ops := fileEntry("web", webKey, "[read]", "[web]"), fileEntry("ops", opsKey, "[read]", "[web]")
+	last := fileEntry("ops", webKey, "[read]", "[web]")
+	for _, file := range []string{web + ops, ops + fileEntry("jobs", otherKey, "[read]", "[web]"), last, last,
 		last + "    max_leases: 5\n"} {
 		if err := ring.Load([]byte("keys:\n" + file)); err != nil {
 			t.Fatal(err)
@@ -79,8 +79,8 @@ func TestLoad_AnotherFile_NamesWhatChanged(t *testing.T) {
 	}
 }
 
-func TestLoad_AnotherQuota_KeepsTheLife(t *testing.T) {
-	file := "keys:\n" + entry("web", webKey, "[read, write]", "[web]")
+func TestLoad_QuotaChanged_KeepsKeyContext(t *testing.T) {
+	file := "keys:\n" + fileEntry("web", webKey, "[read, write]", "[web]")
 	ring, err := load([]byte(file))
 	if err != nil {
 		t.Fatal(err)
@@ -89,17 +89,17 @@ func TestLoad_AnotherQuota_KeepsTheLife(t *testing.T) {
 	if err := ring.Load([]byte(file + "    max_leases: 5\n")); err != nil {
 		t.Fatal(err)
 	}
-	if _, quota := before.Quota(); ring.Find(webKey) != before || quota != 5 || before.Life.Err() != nil {
-		t.Errorf("an open pipeline has a quota of %d, and its life is over: %v", quota, before.Life.Err())
+	if _, quota := before.Quota(); ring.Find(webKey) != before || quota != 5 || before.Context.Err() != nil {
+		t.Errorf("an open pipeline has a quota of %d, and its life is over: %v", quota, before.Context.Err())
 	}
-	if err := ring.Load([]byte("keys:\n" + entry("ops", opsKey, "[read]", "[web]"))); err != nil ||
-		before.Life.Err() == nil {
+	if err := ring.Load([]byte("keys:\n" + fileEntry("ops", opsKey, "[read]", "[web]"))); err != nil ||
+		before.Context.Err() == nil {
 		t.Errorf("%v; the life of a key that is gone goes on", err)
 	}
 }
 
-func TestKeysMayBeReplacedWhileTheyAreAskedFor(t *testing.T) {
-	both := "keys:\n" + entry("web", webKey, "[read]", "[web]") + entry("ops", opsKey, "[read]", "['*']")
+func TestKeyring_ConcurrentLoadAndFind(t *testing.T) {
+	both := "keys:\n" + fileEntry("web", webKey, "[read]", "[web]") + fileEntry("ops", opsKey, "[read]", "['*']")
 	ring, err := load([]byte(both))
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestKeysMayBeReplacedWhileTheyAreAskedFor(t *testing.T) {
 	for i := range 200 {
 		file := both
 		if i%2 == 0 {
-			file = "keys:\n" + entry("web", webKey, "[read]", "[web]")
+			file = "keys:\n" + fileEntry("web", webKey, "[read]", "[web]")
 		}
 		if err := ring.Load([]byte(file)); err != nil {
 			t.Fatal(err)
@@ -127,10 +127,9 @@ func TestKeysMayBeReplacedWhileTheyAreAskedFor(t *testing.T) {
 	asking.Wait()
 }
 
-// TestLookingForAKeyTakesTheSameWayForEachOne reads the function itself, since a clock tells too
-// little: it compares digests with crypto/subtle, in one loop over all keys that nothing leaves
-// early or skips a part of.
-func TestLookingForAKeyTakesTheSameWayForEachOne(t *testing.T) {
+// Timing measurements are too imprecise, so this test inspects the source of Find. It must compare digests with
+// crypto/subtle, in a single loop over all keys that has no branches or early exits.
+func TestFind_IsConstantTime(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "ring.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -8,44 +8,46 @@ import (
 	"time"
 )
 
-// source is how this node learned of an address.
-type source int
+// addrSource is how this node learned of an address.
+type addrSource int
 
 const (
-	found   source = iota // Config.Find returned it
-	heard                 // a node at this address contacted this node
-	learned               // another node reported it as its candidate
-	reached               // another node has reached this node there
-	sources
+	sourceDiscovery  addrSource = iota // returned by Config.Find
+	sourceContact                      // a node at this address was in contact with this node
+	sourcePeerReport                   // reported by another node as its candidate
+	sourceDialedSelf                   // another node reached this node at this address
+	numSources
 )
 
-// addresses are the addresses where this node looks for others. Founder.mu guards them.
-type addresses struct {
-	expiry   map[string][sources]time.Time // when the last report of each source expires, by address
-	overflow time.Time                     // until when this node reports that it has left out an address
-	lookup   lookup                        // the latest
+// addressSet is the set of addresses at which this node looks for peers. It is guarded by Bootstrapper.mu.
+type addressSet struct {
+	expiry        map[string][numSources]time.Time // per address, when each source's last report expires
+	overflowUntil time.Time                        // report a dropped address until this time
+	lastLookup    lookupResult
 }
 
-// lookup is one answer of Config.Find.
-type lookup struct {
-	begun  time.Time // zero: there is no answer yet
-	faults []string
+// lookupResult describes one call to Config.Find.
+type lookupResult struct {
+	started time.Time // zero if no lookup has completed
+	errs    []string
 }
 
-// never is the expiry of addresses that this node must not forget.
-var never = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
+// neverExpires is the expiry time of addresses that must be retained.
+var neverExpires = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
 
-// add records that a source has reported an address now.
-func (a *addresses) add(addr string, from source) { a.keep(addr, from, time.Now().Add(ForgetAfter)) }
+// add records a report of addr that expires after AddressTTL.
+func (a *addressSet) add(addr string, from addrSource) {
+	a.addUntil(addr, from, time.Now().Add(AddressTTL))
+}
 
-// keep records a report of an address that expires at a time.
-func (a *addresses) keep(addr string, from source, expiry time.Time) {
+// addUntil records a report of addr that expires at the given time.
+func (a *addressSet) addUntil(addr string, from addrSource, expiry time.Time) {
 	if addr == "" {
 		return
 	}
 	reports, known := a.expiry[addr]
 	if !known && len(a.expiry) >= MaxUnion {
-		a.overflow = time.Now().Add(ForgetAfter)
+		a.overflowUntil = time.Now().Add(AddressTTL)
 		return
 	}
 	if expiry.After(reports[from]) {
@@ -54,86 +56,88 @@ func (a *addresses) keep(addr string, from source, expiry time.Time) {
 	}
 }
 
-// addLookup records the result of a lookup. After a lookup with faults, a missing address means
-// nothing, so addLookup keeps the addresses of earlier lookups.
-func (a *addresses) addLookup(begun time.Time, addrs []string, faults []error) {
+// addLookup records the result of a lookup. If the lookup had errors, the absence of an address proves nothing, so
+// the addresses from earlier lookups are retained.
+func (a *addressSet) addLookup(started time.Time, addrs []string, errs []error) {
 	for _, addr := range addrs {
-		a.add(addr, found)
+		a.add(addr, sourceDiscovery)
 	}
-	a.lookup = lookup{begun: begun}
-	for _, err := range faults {
-		a.lookup.faults = append(a.lookup.faults, err.Error())
+	a.lastLookup = lookupResult{started: started}
+	for _, err := range errs {
+		a.lastLookup.errs = append(a.lastLookup.errs, err.Error())
 	}
-	if len(faults) == 0 {
+	if len(errs) == 0 {
 		return
 	}
 	for addr, reports := range a.expiry {
-		if !reports[found].IsZero() {
-			a.add(addr, found)
+		if !reports[sourceDiscovery].IsZero() {
+			a.add(addr, sourceDiscovery)
 		}
 	}
 }
 
-// setRoute keeps the addresses of a group until dropRoute. Fresh nodes that know this node must
-// also find the group.
-func (a *addresses) setRoute(g Group) {
+// pinCluster retains the addresses of a cluster until unpinCluster is called, so that fresh nodes that know this node
+// also find the cluster.
+func (a *addressSet) pinCluster(g Result) {
 	for _, addr := range g.Addresses {
-		a.keep(addr, found, never)
+		a.addUntil(addr, sourceDiscovery, neverExpires)
 	}
 	for _, id := range slices.Sorted(maps.Keys(g.Members)) {
-		a.keep(g.Members[id].Address, found, never)
+		a.addUntil(g.Members[id].Address, sourceDiscovery, neverExpires)
 	}
 }
 
-// dropRoute lets the addresses of setRoute expire, as if a lookup had just found them. Earlier
-// lookups no longer count.
-func (a *addresses) dropRoute() {
+// unpinCluster lets pinned addresses expire as if a lookup had just returned them. It also discards the last lookup,
+// so that a new one is required.
+func (a *addressSet) unpinCluster() {
 	for addr, reports := range a.expiry {
-		if reports[found].Equal(never) {
-			reports[found] = time.Now().Add(ForgetAfter)
+		if reports[sourceDiscovery].Equal(neverExpires) {
+			reports[sourceDiscovery] = time.Now().Add(AddressTTL)
 			a.expiry[addr] = reports
 		}
 	}
-	a.lookup = lookup{}
+	a.lastLookup = lookupResult{}
 }
 
-// candidates returns the addresses that this node knows first-hand, in order.
-func (a *addresses) candidates() []string { return a.from(found, heard) }
+// candidates returns the sorted addresses that this node knows first-hand.
+func (a *addressSet) candidates() []string { return a.fromSources(sourceDiscovery, sourceContact) }
 
-// isOwn reports whether an address leads others to this node. The node itself may not reach it: many machines
-// map their own name to a loopback address, and many routers do not send packets back.
-func (a *addresses) isOwn(addr string) bool { return isAhead(a.expiry[addr][reached]) }
+// isOwn reports whether other nodes reach this node at addr. The node itself may be unable to: many hosts map their
+// own name to a loopback address, and many routers do not support hairpinning.
+func (a *addressSet) isOwn(addr string) bool { return isFuture(a.expiry[addr][sourceDialedSelf]) }
 
-// union returns the candidates of this node and of others, in order.
-func (a *addresses) union() []string { return a.from(found, heard, learned) }
+// union returns the sorted candidates of this node and its peers.
+func (a *addressSet) union() []string {
+	return a.fromSources(sourceDiscovery, sourceContact, sourcePeerReport)
+}
 
-// from returns the addresses with a report of one of the wanted sources, in order. It removes
-// addresses whose reports have all expired.
-func (a *addresses) from(wanted ...source) (all []string) {
-	maps.DeleteFunc(a.expiry, func(_ string, reports [sources]time.Time) bool {
-		return !slices.ContainsFunc(reports[:], isAhead)
+// fromSources returns the sorted addresses that have an unexpired report from one of the wanted sources. It also
+// removes addresses whose reports have all expired.
+func (a *addressSet) fromSources(wanted ...addrSource) (addrs []string) {
+	maps.DeleteFunc(a.expiry, func(_ string, reports [numSources]time.Time) bool {
+		return !slices.ContainsFunc(reports[:], isFuture)
 	})
 	for addr, reports := range a.expiry {
-		if slices.ContainsFunc(wanted, func(s source) bool { return isAhead(reports[s]) }) {
-			all = append(all, addr)
+		if slices.ContainsFunc(wanted, func(s addrSource) bool { return isFuture(reports[s]) }) {
+			addrs = append(addrs, addr)
 		}
 	}
-	slices.Sort(all)
-	return all
+	slices.Sort(addrs)
+	return addrs
 }
 
-func isAhead(t time.Time) bool { return time.Until(t) > 0 }
+func isFuture(t time.Time) bool { return time.Until(t) > 0 }
 
-// incomplete returns why this node may not know all candidates; empty if it does. A node that hears
-// such a reason draws up no list. But other nodes may still find, count and follow this node.
-func (a *addresses) incomplete() string {
+// incompleteReason explains why this node's candidates may be incomplete, or returns "" if they are complete. A node
+// that receives such a reason does not propose a list, but other nodes may still find, count and follow this node.
+func (a *addressSet) incompleteReason() string {
 	switch {
-	case isAhead(a.overflow):
+	case isFuture(a.overflowUntil):
 		return fmt.Sprintf("has more than %d addresses to look at; name fewer in --join", MaxUnion)
-	case a.lookup.begun.IsZero():
+	case a.lastLookup.started.IsZero():
 		return "has not looked --join up yet"
-	case len(a.lookup.faults) > 0:
-		return "cannot look --join up: " + strings.Join(a.lookup.faults, "; ")
+	case len(a.lastLookup.errs) > 0:
+		return "cannot look --join up: " + strings.Join(a.lastLookup.errs, "; ")
 	}
 	return ""
 }

@@ -12,19 +12,19 @@ import (
 	"time"
 )
 
-// discovery is what one node's lookups answer, until it is changed.
-type discovery struct {
+// fakeDiscovery provides configurable lookup results for one node.
+type fakeDiscovery struct {
 	mu    sync.Mutex
 	addrs []string
-	fault error
-	hang  time.Duration // of each lookup
-	asked int
+	err   error
+	delay time.Duration // duration of each lookup
+	calls int
 }
 
-func (d *discovery) find(ctx context.Context) ([]string, []error) {
+func (d *fakeDiscovery) find(ctx context.Context) ([]string, []error) {
 	d.mu.Lock()
-	addrs, fault, hang := slices.Clone(d.addrs), d.fault, d.hang
-	d.asked++
+	addrs, fault, hang := slices.Clone(d.addrs), d.err, d.delay
+	d.calls++
 	d.mu.Unlock()
 	select {
 	case <-time.After(hang):
@@ -37,22 +37,22 @@ func (d *discovery) find(ctx context.Context) ([]string, []error) {
 	return addrs, nil
 }
 
-func (d *discovery) set(fault error, addrs ...string) {
+func (d *fakeDiscovery) set(fault error, addrs ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.fault, d.addrs = fault, addrs
+	d.err, d.addrs = fault, addrs
 }
 
-// hangs makes each lookup take so long, from the next one on.
-func (d *discovery) hangs(long time.Duration) {
+// setDelay sets the duration of subsequent lookups.
+func (d *fakeDiscovery) setDelay(long time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.hang = long
+	d.delay = long
 }
 
-// discovers gives a node nothing but discovery.
-func (n *node) discovers(addrs ...string) *discovery {
-	d := &discovery{addrs: addrs}
+// useDiscovery replaces the node's join addresses with a fakeDiscovery.
+func (n *simNode) useDiscovery(addrs ...string) *fakeDiscovery {
+	d := &fakeDiscovery{addrs: addrs}
 	n.cfg.Find = d.find
 	return d
 }
@@ -66,144 +66,139 @@ func addrsOf(nodes ...int) (addrs []string) {
 
 var errLookup = errors.New("dns:web:5626: no such host")
 
-func nobodyPromised(t *testing.T, w *world) {
+func assertNoPromises(t *testing.T, w *simNetwork) {
 	t.Helper()
 	for _, n := range w.nodes {
-		if made := n.made(); len(made) > 0 {
+		if made := n.storedPromises(); len(made) > 0 {
 			t.Errorf("%s promised %v", n.cfg.ID, made)
 		}
 	}
 }
 
-func TestDiscoveryAloneLeadsToAGroup(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		three(w)
+func TestDiscovery_OnlyAddressSource_Bootstraps(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		addThreeNodes(w)
 		for _, n := range w.nodes {
-			n.discovers(addrsOf(0, 1, 2)...)
+			n.useDiscovery(addrsOf(0, 1, 2)...)
 		}
 		begin := time.Now()
 		startAll(t, w)
-		if !w.settle(3, 10*time.Second) {
-			t.Fatal(w.nodes[0].why())
+		if !w.awaitBootstrapped(3, 10*time.Second) {
+			t.Fatal(w.nodes[0].waitReason())
 		}
-		if took := time.Since(begin); took > DefaultStableFor+time.Second {
+		if took := time.Since(begin); took > DefaultStabilityWindow+time.Second {
 			t.Errorf("took %v", took)
 		}
 	})
 }
 
-// TestOneFaultOfLookupKeepsAllFromPromising: the node that cannot look up says so, and so do those
-// who hear of it.
-func TestOneFaultOfLookupKeepsAllFromPromising(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		three(w)
-		d := w.nodes[2].discovers()
+// The node whose lookup fails reports the error, and so do its peers.
+func TestDiscovery_OneLookupFails_BlocksAllPromises(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		addThreeNodes(w)
+		d := w.nodes[2].useDiscovery()
 		d.set(errLookup, addrsOf(0, 1)...)
 		startAll(t, w)
 		time.Sleep(5 * time.Minute)
-		nobodyPromised(t, w)
+		assertNoPromises(t, w)
 		for _, n := range w.nodes {
-			if !strings.Contains(n.why(), errLookup.Error()) {
-				t.Errorf("%s does not say why: %s", n.cfg.ID, n.why())
+			if !strings.Contains(n.waitReason(), errLookup.Error()) {
+				t.Errorf("%s does not say why: %s", n.cfg.ID, n.waitReason())
 			}
 		}
-		if !strings.Contains(w.nodes[0].why(), "n_a (node-n_a at "+addrOf(2)+"): cannot look --join up") {
-			t.Errorf("it is not said whose lookup fails: %s", w.nodes[0].why())
+		if !strings.Contains(w.nodes[0].waitReason(), "n_a (node-n_a at "+addrOf(2)+"): cannot look --join up") {
+			t.Errorf("it is not said whose lookup fails: %s", w.nodes[0].waitReason())
 		}
 		d.set(nil, addrsOf(0, 1)...)
-		if !w.settle(3, 10*time.Second) {
-			t.Fatal(w.nodes[0].why())
+		if !w.awaitBootstrapped(3, 10*time.Second) {
+			t.Fatal(w.nodes[0].waitReason())
 		}
 	})
 }
 
-// TestNobodyPromisesBeforeTheFirstAnswer, nor stands still meanwhile: the others are probed, and
-// learn from this node.
-func TestNobodyPromisesBeforeTheFirstAnswer(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		three(w)
-		d := w.nodes[2].discovers()
-		d.hangs(10 * time.Minute)
+// While the first lookup is pending, the node must not promise, but it still exchanges probes with its peers.
+func TestDiscovery_FirstLookupPending_NoPromise(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		addThreeNodes(w)
+		d := w.nodes[2].useDiscovery()
+		d.setDelay(10 * time.Minute)
 		startAll(t, w)
 		time.Sleep(time.Minute)
-		nobodyPromised(t, w)
-		if why := w.nodes[0].why(); !strings.Contains(why, "has not looked --join up yet") {
+		assertNoPromises(t, w)
+		if why := w.nodes[0].waitReason(); !strings.Contains(why, "has not looked --join up yet") {
 			t.Errorf("waiting: %s", why)
 		}
 		if u := w.nodes[2].running().Status().Union; len(u) != 3 {
 			t.Errorf("while its lookup hangs, a node knows only of %v", u)
 		}
 		time.Sleep(9 * time.Minute)
-		if !w.settle(3, 12*time.Minute) { // its next answer takes as long again, and confirms the first
-			t.Fatal(w.nodes[0].why())
+		if !w.awaitBootstrapped(3, 12*time.Minute) { // the confirming lookup takes just as long
+			t.Fatal(w.nodes[0].waitReason())
 		}
 	})
 }
 
-// TestAnAnswerOfBeforeIsNoConfirmation: what was looked up before all agreed is looked up again
-// before a promise.
-func TestAnAnswerOfBeforeIsNoConfirmation(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+// A lookup from before the agreement must be repeated before a node promises.
+func TestDiscovery_LookupPredatesAgreement_IsRepeated(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		n, other := w.add("n_a", 2, 2), w.add("n_b", 2, 2)
-		for _, n := range []*node{n, other} {
-			d := n.discovers(addrsOf(0, 1)...)
+		for _, n := range []*simNode{n, other} {
+			d := n.useDiscovery(addrsOf(0, 1)...)
 			n.start(t)
 			time.Sleep(10 * time.Millisecond)
-			d.hangs(time.Minute)
+			d.setDelay(time.Minute)
 		}
 		time.Sleep(30 * time.Second)
-		nobodyPromised(t, w)
-		if !strings.Contains(n.why(), "looked up once more") {
-			t.Errorf("waiting: %s", n.why())
+		assertNoPromises(t, w)
+		if !strings.Contains(n.waitReason(), "looked up once more") {
+			t.Errorf("waiting: %s", n.waitReason())
 		}
-		if !w.settle(2, 5*time.Minute) {
-			t.Fatal(n.why())
+		if !w.awaitBootstrapped(2, 5*time.Minute) {
+			t.Fatal(n.waitReason())
 		}
 	})
 }
 
-// TestAnAddressThatIsMissingForAWhileStillCounts: two of three do not go ahead because discovery
-// forgets the third for a moment.
-func TestAnAddressThatIsMissingForAWhileStillCounts(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+// Two of three nodes must not proceed because discovery briefly omits the third.
+func TestDiscovery_AddressBrieflyMissing_IsRetained(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		for _, id := range []string{"n_a", "n_b"} {
 			w.add(id, 2, 2)
 		}
-		a, b := w.nodes[0].discovers(addrsOf(0, 1, 2)...), w.nodes[1].discovers(addrsOf(0, 1, 2)...)
+		a, b := w.nodes[0].useDiscovery(addrsOf(0, 1, 2)...), w.nodes[1].useDiscovery(addrsOf(0, 1, 2)...)
 		startAll(t, w)
 		time.Sleep(10 * time.Second)
 		for range 10 {
 			a.set(nil, addrsOf(0, 1)...)
 			b.set(nil, addrsOf(0, 1)...)
-			time.Sleep(ForgetAfter - 2*time.Second)
-			nobodyPromised(t, w)
+			time.Sleep(AddressTTL - 2*time.Second)
+			assertNoPromises(t, w)
 			a.set(nil, addrsOf(0, 1, 2)...)
 			b.set(nil, addrsOf(0, 1, 2)...)
 			time.Sleep(2 * time.Second)
 		}
-		a.set(nil, addrsOf(0, 1)...) // gone for good
+		a.set(nil, addrsOf(0, 1)...) // permanently removed
 		b.set(nil, addrsOf(0, 1)...)
-		if !w.settle(2, 2*ForgetAfter+10*time.Second) {
-			t.Fatal(w.nodes[0].why())
+		if !w.awaitBootstrapped(2, 2*AddressTTL+10*time.Second) {
+			t.Fatal(w.nodes[0].waitReason())
 		}
 	})
 }
 
-// TestAFaultOfLookupForgetsNothing: that an address is missing in half an answer means nothing,
-// however long.
-func TestAFaultOfLookupForgetsNothing(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+// An address that is missing from a failed lookup is retained, however long the failure lasts.
+func TestDiscovery_LookupFails_RetainsAddresses(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
 		n := w.add("n_a", 2, 2)
-		d := n.discovers(addrsOf(0, 1)...)
+		d := n.useDiscovery(addrsOf(0, 1)...)
 		n.start(t)
 		time.Sleep(time.Second)
 		d.set(errLookup)
-		time.Sleep(10 * ForgetAfter)
+		time.Sleep(10 * AddressTTL)
 		if u := n.running().Status().Union; !slices.Equal(u, addrsOf(0, 1)) {
 			t.Errorf("only %v is left", u)
 		}
 		d.set(nil)
-		time.Sleep(ForgetAfter - 2*time.Second)
+		time.Sleep(AddressTTL - 2*time.Second)
 		if u := n.running().Status().Candidates; !slices.Equal(u, addrsOf(0, 1)) {
 			t.Errorf("only %v is left right after an answer without the other", u)
 		}
@@ -214,37 +209,37 @@ func TestAFaultOfLookupForgetsNothing(t *testing.T) {
 	})
 }
 
-func TestFormAsksForAddressesOnlyWhileItRuns(t *testing.T) {
+func TestDiscovery_RunReturns_StopsLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &discovery{}
-		f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 1, Voters: 1, Find: d.find}, &paper{}, canned{})
+		d := &fakeDiscovery{}
+		f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 1, Voters: 1, Find: d.find}, &recordingStore{}, stubProber{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.Form(t.Context()); err != nil {
+		if _, err := f.Run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		before := d.asked
+		before := d.calls
 		time.Sleep(time.Minute)
-		if d.asked != before || before == 0 {
-			t.Errorf("asked %d times, then %d", before, d.asked-before)
+		if d.calls != before || before == 0 {
+			t.Errorf("asked %d times, then %d", before, d.calls-before)
 		}
 	})
 }
 
-// TestTooManyAddressesKeepFromPromising: what does not fit into the union is not silently left out.
-func TestTooManyAddressesKeepFromPromising(t *testing.T) {
-	f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 3, Voters: 3, Find: always()}, &paper{}, canned{})
+// Addresses that do not fit into the union must not be dropped silently.
+func TestDiscovery_TooManyAddresses_ReportsIncomplete(t *testing.T) {
+	f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.known.addLookup(time.Now(), nil, nil)
+	f.addrs.addLookup(time.Now(), nil, nil)
 	for i := range MaxUnion - 1 {
-		if why := f.Answer(peer(fmt.Sprintf("n%d", i))).Incomplete; why != "" {
+		if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).Incomplete; why != "" {
 			t.Fatalf("after %d: %s", i, why)
 		}
 	}
-	if s := f.Answer(peer("late")); !strings.Contains(s.Incomplete, "256") || s.Check() != nil {
-		t.Errorf("%q, %v", s.Incomplete, s.Check())
+	if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.Incomplete, "256") || s.Validate() != nil {
+		t.Errorf("%q, %v", s.Incomplete, s.Validate())
 	}
 }

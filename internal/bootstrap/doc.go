@@ -1,86 +1,84 @@
-// Package bootstrap lets N fresh nodes become one group, once. No node is in charge. Nodes start in
-// any order, crash, come back, and find each other late. They must never form two groups,
-// because both would grant the same lock.
+// Package bootstrap turns N fresh nodes into exactly one cluster, without a coordinator. Nodes may start in any
+// order, crash, restart, and discover each other late. They must never bootstrap two clusters, because both would
+// grant the same locks (split brain).
 //
 // # Addresses
 //
-//   - The candidates of a node are the addresses that it knows first-hand: the answers of its
-//     discovery, its own address, and the addresses of nodes that contacted it.
-//   - Its union is its candidates and the candidates of every node that it has heard from. A
-//     node does not pass on the candidates of others. Otherwise an address could circulate
-//     after its node is gone.
-//   - Discovery repeats. An address that is missing in an answer is kept for ForgetAfter. So
-//     unions hardly ever shrink while a group forms.
-//   - A node need not reach itself. Each probe names the address that it has dialed, so a node knows which
-//     addresses lead others to it.
-//   - A node whose discovery has a fault, or no answer yet, reports that its candidates may be
-//     incomplete. A node that hears this draws up no list. It may still follow a list or join a
-//     group.
+//   - A node's candidates are the addresses that it knows first-hand: its discovery results, its own address, and the
+//     addresses of nodes that have contacted it.
+//   - Its union consists of its own candidates and those of every node that it has received a status from. A node
+//     does not forward the candidates of others; otherwise an address could keep circulating after its node is gone.
+//   - Discovery runs repeatedly, and an address that drops out of the results is retained for AddressTTL. Unions
+//     therefore rarely shrink during bootstrap.
+//   - A node does not need to reach itself. Each probe includes the address that was dialed, so a node learns which
+//     addresses route to it.
+//   - A node whose discovery has failed or not yet completed reports that its candidates may be incomplete. A node
+//     that receives such a report does not propose a member list, but may still follow another node's list or join a
+//     cluster.
 //
 // # Promises
 //
-//   - A node draws up a list only if every address of its union is reachable, and reports the
-//     same union, cluster size and number of voters. Each node there must be fresh, or have
-//     promised this very list. All of this must stay unchanged for StableFor, and a lookup must
-//     begin and end in that time.
-//   - The list is the N lowest node IDs found there, and the lowest of them vote. Only nodes on
-//     the list promise it. A node that waits for an existing group is on no list, and delays
-//     none.
-//   - A promise is stored before any other node hears of it, and it never changes. While a node
-//     stores its promise, it counts as neither fresh nor promised.
-//   - A node drops its promise only if another node on the list belongs to another group, without the
-//     same promise. The other node never promises the list, so the list never becomes a group.
-//     Likewise, a node without a promise joins a group although a list names it.
-//   - After the first promise, the other nodes on the list follow it. They need not agree on
-//     the union any more. They follow only if they see no other promise and no other group, and
-//     if every node on the list is present, and fresh or bound to this list. Otherwise a node
-//     that arrives or leaves between two promises would block the first one forever.
-//   - The group is formed when every node on the list has reported the same promise. All nodes
-//     derive the same cluster ID from the list.
-//   - A node without a promise that finds exactly one formed group, after it has asked all its
-//     addresses, joins that group. Until the group has taken it in, it is no founder, and it
-//     leads other nodes to the group. A node that finds two groups waits, and reports that.
+// A promise is a node's durable vote for a list of initial members.
 //
-// # Why there is one group
+//   - A node proposes a list only if every address in its union is reachable and reports the same union, cluster size
+//     and number of voters. Each of those nodes must be fresh or have promised the same list. These conditions must
+//     hold unchanged for StabilityWindow, and a discovery lookup must start and finish within that time.
+//   - The list consists of the N lowest node IDs found, and the lowest of those become voters. Only nodes on the list
+//     promise it. A node that waits for an existing cluster is never listed and delays no list.
+//   - A promise is persisted before it is revealed to any other node, and it never changes. While a node is
+//     persisting its promise, it counts as neither fresh nor promised.
+//   - A node retracts its promise only if another node on the list has joined a different cluster without making the
+//     same promise. That node will never promise the list, so the list can never become a cluster. For the same
+//     reason, a node without a promise may join a cluster even if it appears on a list.
+//   - After the first promise, the other listed nodes follow it and no longer need to agree on the union. They follow
+//     only if they see no other promise or cluster, and every listed node is present and either fresh or bound to
+//     this list. Without this rule, a node that arrives or leaves between two promises would block the first one
+//     forever.
+//   - Bootstrap is complete when every listed node has reported the same promise. All nodes derive the same cluster
+//     ID from the list.
+//   - A node without a promise that finds exactly one existing cluster after probing all of its addresses joins that
+//     cluster. Until it is admitted, it takes no part in bootstrap and directs other nodes to the cluster. A node
+//     that finds two clusters reports the conflict and waits.
 //
-// A node draws up a list only if its union is closed (every node in it reports the same union)
-// and complete, and every node in it is fresh. Assume that there are two lists.
+// # Safety
 //
-// If one node is in both unions, it reported one of them before the other. Unions grow, so the
-// later union contains the nodes of the earlier list. The node that drew up the later list
-// found them promised, storing a promise, or unreachable, and waited. Both lists cannot arise
-// at the same time either: a node records what a probe says before it answers "fresh", and it
-// decides under the same lock.
+// A node proposes a list only if its union is closed (every node in it reports the same union), is complete, and
+// contains only fresh nodes. Suppose that there are two lists.
 //
-// So the unions have no node in common. For StableFor there were two sets of at least N nodes,
-// and discovery, without a fault, led from neither set to any other node. This cannot happen in
-// two cases:
+// If some node is in both unions, it reported one before the other. Unions grow, so the later union contains the
+// nodes of the earlier list. The proposer of the later list would have found them promised, persisting a promise, or
+// unreachable, and would have waited. Nor can both lists arise at the same time, because a node records the content
+// of a probe before it responds "fresh", and makes its own decision under the same mutex.
 //
-//   - For any N: there is one node, running or not, to which discovery leads from every other
-//     node, in one or more steps, wherever it has no fault. Each closed and complete union then
-//     contains that node. One address that all nodes find is enough, and so is the whole list
-//     in each configuration. Sets of N nodes that stay apart for longer than StableFor are two
-//     groups by configuration. And a group that is completely down is found only by its
-//     addresses: if discovery does not return them, N fresh nodes do not know of it.
-//   - For N greater than half of all identities that ever start (a wiped node is a new one):
-//     two lists then have a node in common. It promises only one of them, and a group needs the
-//     promise of every node on its list. This holds whatever discovery returns and whatever
-//     nodes forget in a crash. If no group can form, *ConflictError says why.
+// The two unions must therefore be disjoint: for StabilityWindow there were two sets of at least N nodes, and
+// discovery succeeded without leading from either set to any other node. Each of the following conditions rules that
+// out:
 //
-// The tests in schedule_test.go and ten_test.go check both cases with random histories.
+//   - For any N, there is one node, running or not, that every other node reaches through discovery, directly or
+//     transitively, whenever discovery succeeds. Every closed and complete union then contains that node. A single
+//     address that all nodes discover is sufficient, as is the full node list in every configuration. Sets of N nodes
+//     that stay disjoint for longer than StabilityWindow are two clusters by configuration. A cluster that is
+//     entirely down can be detected only by its addresses: if discovery does not return them, N fresh nodes cannot
+//     know that it exists.
+//   - N is greater than half of all node IDs that ever start, where a wiped node counts as a new one. Any two lists
+//     then share a node. That node promises only one of them, and a cluster needs the promise of every listed node.
+//     This holds regardless of what discovery returns and what nodes lose in a crash. If no cluster can be
+//     bootstrapped, a *ConflictError explains why.
 //
-// # Beside a running group
+// The tests in schedule_test.go and ten_test.go check both conditions with randomized schedules.
 //
-// Discovery may forget a running group, and lead all nodes only to N new ones. These find each other,
-// and no address of the group. So the members of the group, and for a minute all nodes that it has taken
-// in, look for new nodes, at least once in each half of StableFor. This also protects a group that has
-// just formed: a node that all others find may restart at that moment, and then knows nobody.
+// # Existing clusters
 //
-// A probe makes the group's address a candidate of the probed node. The candidates must agree for
-// StableFor before the first promise, so the group has probed one of them by then. If some have
-// promised nevertheless, one that has not joins the group, and the others drop their promises. The test
-// in running_test.go checks this with random histories. It cannot help if the group and the new nodes
-// do not reach each other, or if the group's lookups are older than StableFor.
+// Discovery may drop a running cluster and return only N new nodes, which would then find each other but no address
+// of the cluster. To prevent a second bootstrap, the cluster's members look for new nodes at least once per half
+// StabilityWindow, and so does every node during the first minute after it is admitted. This also protects a newly
+// bootstrapped cluster, in which the one node that all others discover might restart and forget its peers.
 //
-// A Founder needs a [Prober], to ask other nodes, and a [Keeper], to store its decisions.
+// A probe adds the cluster's address to the candidates of the probed node. The candidates must agree for
+// StabilityWindow before the first promise, so the cluster will have probed one of them by then. If some nodes have
+// promised anyway, one that has not joins the cluster, and the others retract their promises. The test in
+// running_test.go checks this with randomized schedules. The mechanism does not help if the cluster and the new nodes
+// cannot reach each other, or if the cluster's lookups are older than StabilityWindow.
+//
+// A [Bootstrapper] needs a [Prober] to query other nodes and a [Store] to persist its decisions.
 package bootstrap

@@ -3,27 +3,26 @@ package bootstrap
 import "time"
 
 const (
-	// MaxUnion is the maximum number of candidate addresses of a forming group. A node that hears
-	// of more reports it, and no group forms.
+	// MaxUnion is the maximum number of candidate addresses during bootstrap. A node that learns of more reports the
+	// overflow, which blocks the bootstrap.
 	MaxUnion   = 256
-	MaxSize    = 64   // the maximum cluster size. Far fewer nodes vote.
-	MaxMembers = 1024 // the maximum number of members in a status
+	MaxSize    = 64   // maximum cluster size; far fewer nodes are voters
+	MaxMembers = 1024 // maximum number of members in a Status
 
-	// DefaultStableFor is how long nothing may change before a promise. A running group must find new
-	// nodes within this time.
-	DefaultStableFor    = 2 * time.Second
-	PollEvery           = 100 * time.Millisecond // the pause between two rounds of probes
-	MaxPoll             = time.Second            // the same while nothing changes
-	PatientAfter        = 10 * time.Second       // without a change, the pause becomes MaxPoll
-	DefaultProbeTimeout = time.Second            // of one probe
-	// ForgetAfter is how long an address that no node reports any more stays among the
-	// candidates. It then stays as long again in the unions of others. An address that is missing
-	// in one answer of discovery may be back in the next. But addresses must expire: otherwise a
-	// node that was once seen at a wrong address would keep a group from forming until all nodes
-	// restart.
-	ForgetAfter = 15 * time.Second
+	// DefaultStabilityWindow is how long the candidates must agree before a node promises. A running cluster must
+	// discover new nodes within this time.
+	DefaultStabilityWindow = 2 * time.Second
+	PollInterval           = 100 * time.Millisecond // delay between rounds of probes
+	MaxPollInterval        = time.Second            // delay between rounds while nothing changes
+	PollBackoffThreshold   = 10 * time.Second       // time without change before MaxPollInterval applies
+	DefaultProbeTimeout    = time.Second            // limits one probe
+	// AddressTTL is how long an address remains a candidate after it was last reported. It then remains in other
+	// nodes' unions for the same time again. The delay covers addresses that drop out of one discovery result and
+	// return in the next. Addresses must expire eventually; otherwise a node once seen at a wrong address would block
+	// the bootstrap until all nodes restart.
+	AddressTTL = 15 * time.Second
 
-	LogEvery = time.Second // the minimum time between two log lines with reasons for waiting
+	LogInterval = time.Second // minimum time between log messages about waiting
 
-	probesAtOnce = 32 // the maximum number of concurrent probes in one round
+	maxConcurrentProbes = 32 // per round
 )

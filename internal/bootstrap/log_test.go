@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-// TestFirstReasonThatIsLoggedIsTheReason: at the start, no node has looked up --join yet.
-func TestFirstReasonThatIsLoggedIsTheReason(t *testing.T) {
+// At startup no node has looked up --join yet, and that transient reason must not be logged.
+func TestLogWaitReason_Startup_SkipsTransientReasons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		f, err := New(Config{ID: "a", Address: "a:1", Find: always("a:1", "b:1"), ClusterSize: 2, Voters: 2,
-			Logger: slog.New(slog.NewTextHandler(&log, nil))}, &paper{}, canned{})
+		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("a:1", "b:1"), ClusterSize: 2, Voters: 2,
+			Logger: slog.New(slog.NewTextHandler(&log, nil))}, &recordingStore{}, stubProber{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, _ = f.Form(ctx)
+		_, _ = f.Run(ctx)
 		if strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), "b:1: cannot be reached") {
 			t.Errorf("%s", &log)
 		}

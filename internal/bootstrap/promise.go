@@ -10,11 +10,11 @@ import (
 	"strings"
 )
 
-// Promise is the list of founding members that a node agrees to.
+// Promise is the list of initial members that a node has durably agreed to.
 type Promise struct {
-	Nodes  []string `json:"nodes"`  // node IDs, ascending, without duplicates
-	Voters int      `json:"voters"` // the first Voters of Nodes vote
-	Level  uint32   `json:"level"`  // the feature level of the new group: all Nodes know it
+	Nodes  []string `json:"nodes"`  // node IDs, sorted and unique
+	Voters int      `json:"voters"` // the first Voters entries of Nodes are voters
+	Level  uint32   `json:"level"`  // initial feature level, which all Nodes support
 }
 
 func (p Promise) Equal(q Promise) bool {
@@ -23,8 +23,8 @@ func (p Promise) Equal(q Promise) bool {
 
 func (p Promise) Has(id string) bool { return slices.Contains(p.Nodes, id) }
 
-// Check returns an error if this list cannot be the result of an agreement.
-func (p Promise) Check() error {
+// Validate returns an error if p could not have resulted from an agreement.
+func (p Promise) Validate() error {
 	if n := len(p.Nodes); n == 0 || n > MaxSize || p.Voters < 1 || p.Voters > n {
 		return fmt.Errorf("a promise of %d voters of %d nodes", p.Voters, n)
 	}
@@ -36,8 +36,8 @@ func (p Promise) Check() error {
 	return nil
 }
 
-// ClusterID derives the cluster's UUID (version 8, RFC 9562) from the list. The hash includes the
-// lengths of the IDs, so that different lists have different input.
+// ClusterID derives the cluster's UUID (version 8, RFC 9562) from the list. The IDs are length-prefixed so that
+// different lists never produce the same hash input.
 func (p Promise) ClusterID() string {
 	b := binary.AppendUvarint([]byte("sidelock cluster v1\n"), uint64(p.Voters))
 	for _, id := range p.Nodes {
@@ -50,33 +50,34 @@ func (p Promise) ClusterID() string {
 }
 
 // labels returns the labels of the nodes on the list.
-func (p Promise) labels(all map[string]Label) map[string]Label {
-	own := map[string]Label{}
+func (p Promise) labels(known map[string]Label) map[string]Label {
+	listed := map[string]Label{}
 	for _, id := range p.Nodes {
-		if l, ok := all[id]; ok {
-			own[id] = l
+		if l, ok := known[id]; ok {
+			listed[id] = l
 		}
 	}
-	return own
+	return listed
 }
 
-// lowest returns the list for a set of nodes. It omits nodes that wait for an existing group.
-func lowest(nodes map[string]Status, size, voters int) Promise {
+// lowestIDList returns a promise that lists the size lowest node IDs, skipping nodes that only join an existing
+// cluster.
+func lowestIDList(nodes map[string]Status, size, voters int) Promise {
 	p := Promise{Voters: min(voters, size), Level: math.MaxUint32}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
-		if !nodes[id].Existing && len(p.Nodes) < size {
+		if !nodes[id].JoinOnly && len(p.Nodes) < size {
 			p.Nodes, p.Level = append(p.Nodes, id), min(p.Level, nodes[id].Level)
 		}
 	}
 	return p
 }
 
-// ConflictError means that this node has promised one list, and another node has promised or joined
-// another. A node cannot undo either.
+// ConflictError reports that this node has promised one list while another node has promised or joined a different
+// one. Neither can be undone automatically.
 type ConflictError struct {
 	Mine    Promise
-	Theirs  string // promise or cluster of the other node, for messages
-	ID      string // of the other node
+	Theirs  string // description of the other node's promise or cluster
+	ID      string // ID of the other node
 	Address string
 }
 
@@ -84,35 +85,35 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf(
 		"this node promised to found a group of %s (cluster %s), but %s at %s %s. Way out: decide which group is to be; "+
 			"on each node that is not of it, stop sidelock, move the data directory away and start again",
-		list(e.Mine), e.Mine.ClusterID(), e.ID, e.Address, e.Theirs)
+		formatPromise(e.Mine), e.Mine.ClusterID(), e.ID, e.Address, e.Theirs)
 }
 
-// ForgottenError means that a group relies on a promise that this data directory does not contain.
-type ForgottenError struct {
+// LostPromiseError reports that a cluster relies on a promise that is missing from this node's data directory.
+type LostPromiseError struct {
 	ID        string
 	ClusterID string
 	Address   string
 }
 
-func (e *ForgottenError) Error() string {
+func (e *LostPromiseError) Error() string {
 	return fmt.Sprintf(
 		"cluster %s (seen at %s) lists this node, %s, as a founding member, but its data directory has forgotten the promise: a part of it was lost. "+
 			"Way out: stop this node, move its data directory away and start again; it is a new node then, which the group takes in", e.ClusterID, e.Address, e.ID)
 }
 
-func list(p Promise) string {
+func formatPromise(p Promise) string {
 	return fmt.Sprintf("%s with %d voters", strings.Join(p.Nodes, ", "), p.Voters)
 }
 
-// describe returns the promise or the cluster of a node, for messages.
-func describe(s Status) string {
+// describeBinding describes a node's promise or cluster for messages.
+func describeBinding(s Status) string {
 	switch {
 	case s.Phase == Joined:
 		return "belongs to cluster " + s.ClusterID
 	case s.Phase == Joining:
 		return "asks cluster " + s.ClusterID + " to take it in"
 	case s.Promise != nil:
-		return "promised to found a group of " + list(*s.Promise)
+		return "promised to found a group of " + formatPromise(*s.Promise)
 	}
 	return "is " + string(s.Phase)
 }

@@ -16,40 +16,40 @@ import (
 	"pgregory.net/rapid"
 )
 
-// given tells whether -rapid.checks was said.
-var given bool
+// rapidChecksSet reports whether -rapid.checks was set on the command line.
+var rapidChecksSet bool
 
-// schedules is how many random ones each property sees, unless -rapid.checks says otherwise;
-// histories is how many of ten nodes.
+// These are the numbers of random cases per property, for small and for ten-node simulations. -rapid.checks overrides
+// them.
 var (
-	schedules = testenv.Cases(100, 400)
-	histories = testenv.Cases(3, 10)
+	numSchedules   = testenv.Cases(100, 400)
+	numTenNodeRuns = testenv.Cases(3, 10)
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(800) // the worlds are small
+	debug.SetGCPercent(800) // the simulations are small
 	flag.Parse()
-	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "rapid.checks" })
+	flag.Visit(func(f *flag.Flag) { rapidChecksSet = rapidChecksSet || f.Name == "rapid.checks" })
 	os.Exit(m.Run())
 }
 
-// checks holds a property against so many random cases.
-func checks(t *testing.T, n int, property func(*rapid.T)) {
+// checkProperty checks a property against n random cases.
+func checkProperty(t *testing.T, n int, property func(*rapid.T)) {
 	t.Helper()
-	if !given {
+	if !rapidChecksSet {
 		_ = flag.Set("rapid.checks", strconv.Itoa(n))
 	}
 	rapid.Check(t, property)
 }
 
-// fault is one thing that happens to a world at a time.
+// fault is a crash or a one-way partition during an interval.
 type fault struct {
 	at, until  time.Duration
 	node, peer int
-	crash      bool // else a cut from node to peer
+	crash      bool // if false, a partition from node to peer
 }
 
-// schedule is one random history.
+// schedule is one randomized scenario.
 type schedule struct {
 	seed   uint64
 	size   int
@@ -62,9 +62,9 @@ type schedule struct {
 	faults []fault
 }
 
-const chaos = 8 * time.Second
+const faultWindow = 8 * time.Second
 
-func draw(t *rapid.T, joins func(*rapid.T, int) [][]string, cuts bool) schedule {
+func drawSchedule(t *rapid.T, joins func(*rapid.T, int) [][]string, cuts bool) schedule {
 	size := rapid.IntRange(2, 3).Draw(t, "size")
 	total := size + rapid.IntRange(0, 3).Draw(t, "extra")
 	s := schedule{seed: rapid.Uint64().Draw(t, "seed"), size: size, voters: rapid.IntRange(1, size).Draw(t, "voters"),
@@ -82,7 +82,7 @@ func draw(t *rapid.T, joins func(*rapid.T, int) [][]string, cuts bool) schedule 
 		700 * time.Millisecond}).Draw(t, "delay")
 	s.hang = rapid.SampledFrom([]time.Duration{0, 50 * time.Millisecond, time.Second, 4 * time.Second}).Draw(t, "hang")
 	for range rapid.IntRange(0, 5).Draw(t, "faults") {
-		f := fault{at: ms(int(chaos.Milliseconds()), "at"), node: rapid.IntRange(0, total-1).Draw(t, "node"), crash: !cuts ||
+		f := fault{at: ms(int(faultWindow.Milliseconds()), "at"), node: rapid.IntRange(0, total-1).Draw(t, "node"), crash: !cuts ||
 			rapid.Bool().Draw(t, "crash")}
 		f.until = f.at + ms(2500, "for")
 		f.peer = rapid.IntRange(0, total-1).Draw(t, "peer")
@@ -91,41 +91,43 @@ func draw(t *rapid.T, joins func(*rapid.T, int) [][]string, cuts bool) schedule 
 	return s
 }
 
-// play runs a schedule, heals everything, and tells what is wrong at the end.
-func (s schedule) play(t *testing.T) (err error) {
+// run runs the schedule, heals all faults, and returns an error if the final state is wrong.
+func (s schedule) run(t *testing.T) (err error) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(s.seed)
-		defer w.end()
-		w.delay, w.hang = s.delay, s.hang
+		w := newSimNetwork(s.seed)
+		defer w.stopAll()
+		w.delay, w.writeDelay = s.delay, s.hang
 		for i, id := range s.ids {
 			w.add(id, s.size, s.voters, s.joins[i]...)
 		}
-		s.chaos(t, w)
-		w.calm()
-		if !w.settle(s.size, 2*time.Minute) && !s.asksOperator(w) {
+		s.injectFaults(t, w)
+		w.reduceDelays()
+		if !w.awaitBootstrapped(s.size, 2*time.Minute) && !s.needsOperator(w) {
 			err = fmt.Errorf("no group of %d after all healed", s.size)
 			for _, n := range w.nodes {
-				err = fmt.Errorf("%w\n%s: %v %s %v", err, n.cfg.ID, n.made(), n.why(), n.failure())
+				err = fmt.Errorf("%w\n%s: %v %s %v", err, n.cfg.ID, n.storedPromises(), n.waitReason(), n.failure())
 			}
 		}
-		if wrong := w.oneGroup(); wrong != nil {
+		if wrong := w.checkSingleCluster(); wrong != nil {
 			err = wrong
 		}
 	})
 	return err
 }
 
-// asksOperator reports whether the nodes wait for a reason that the package allows, and say so. A node that names no
-// other forgets them all in a crash. It can then promise another list than a node that has promised meanwhile.
-func (s schedule) asksOperator(w *world) bool {
+// needsOperator reports whether the nodes are stuck in a way that the protocol allows, and have reported it. A node
+// without join addresses forgets all of its peers when it crashes. It may then promise a different list than a node
+// that has promised in the meantime.
+func (s schedule) needsOperator(w *simNetwork) bool {
 	forgot := slices.ContainsFunc(s.faults, func(f fault) bool { return f.crash && len(s.joins[f.node]) == 0 })
-	return forgot && slices.ContainsFunc(w.nodes, func(n *node) bool {
-		return strings.Contains(fmt.Sprint(n.why(), n.failure()), "Way out")
+	return forgot && slices.ContainsFunc(w.nodes, func(n *simNode) bool {
+		return strings.Contains(fmt.Sprint(n.waitReason(), n.failure()), "Way out")
 	})
 }
 
-// chaos lets starts and faults happen at their times; at the end all run and nothing is cut.
-func (s schedule) chaos(t *testing.T, w *world) {
+// injectFaults plays the node starts and faults at their scheduled times. Afterward, all nodes are running and all
+// partitions are healed.
+func (s schedule) injectFaults(t *testing.T, w *simNetwork) {
 	type event struct {
 		at time.Duration
 		do func()
@@ -164,9 +166,9 @@ func (s schedule) chaos(t *testing.T, w *world) {
 	}
 }
 
-// ring: each names the next one and a random subset, so that the join addresses
-// lead from each node to every other.
-func ring(t *rapid.T, total int) [][]string {
+// ringJoins gives each node the address of the next one plus a random subset, so that every node can transitively
+// discover every other.
+func ringJoins(t *rapid.T, total int) [][]string {
 	var joins [][]string
 	for i := range total {
 		j := []string{addrOf((i + 1) % total)}
@@ -180,8 +182,8 @@ func ring(t *rapid.T, total int) [][]string {
 	return joins
 }
 
-// tree: each but the first names one other, so that unions grow late.
-func tree(t *rapid.T, total int) [][]string {
+// treeJoins gives each node but the first the address of one earlier node, so that unions grow late.
+func treeJoins(t *rapid.T, total int) [][]string {
 	joins := [][]string{nil}
 	for i := 1; i < total; i++ {
 		joins = append(joins, []string{addrOf(rapid.IntRange(0, i-1).Draw(t, "join"))})
@@ -189,22 +191,22 @@ func tree(t *rapid.T, total int) [][]string {
 	return joins
 }
 
-// TestOneGroupOverAnySchedule: crashes at any step, cuts in one direction, slow
-// messages and disks, outsiders; one group at the end, and never a second one.
-func TestOneGroupOverAnySchedule(t *testing.T) {
-	checks(t, schedules, func(rt *rapid.T) {
-		if err := draw(rt, ring, true).play(t); err != nil {
+// The schedules include crashes at any step, one-way partitions, slow messages and disks, and extra nodes. There must
+// be one cluster at the end and never a second.
+func TestBootstrap_RandomSchedule_NoSplitBrain(t *testing.T) {
+	checkProperty(t, numSchedules, func(rt *rapid.T) {
+		if err := drawSchedule(rt, ringJoins, true).run(t); err != nil {
 			rt.Fatal(err)
 		}
 	})
 }
 
-// TestOneGroupWhileTheUnionGrows: the join addresses are a tree, so that nodes
-// hear of each other late and the first ones may be a group before the last ones come.
-func TestOneGroupWhileTheUnionGrows(t *testing.T) {
-	checks(t, schedules, func(rt *rapid.T) {
-		s := draw(rt, tree, false)
-		if err := s.play(t); err != nil {
+// The join addresses form a tree, so nodes discover each other late, and the first ones may bootstrap before the last
+// ones start.
+func TestBootstrap_GrowingUnion_NoSplitBrain(t *testing.T) {
+	checkProperty(t, numSchedules, func(rt *rapid.T) {
+		s := drawSchedule(rt, treeJoins, false)
+		if err := s.run(t); err != nil {
 			rt.Fatal(err)
 		}
 	})

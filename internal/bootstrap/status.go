@@ -2,17 +2,16 @@ package bootstrap
 
 import "fmt"
 
-// Protocol is the version of the forming agreement. Nodes of different versions do not form a group
-// together. Version 2 added Existing and Incomplete to Status.
-const Protocol = 2
+// ProtocolVersion is the version of the bootstrap protocol. Nodes with different versions do not bootstrap a cluster
+// together. Version 2 added JoinOnly and Incomplete to Status.
+const ProtocolVersion = 2
 
-// Phase is the progress of a node in the agreement.
+// Phase is a node's progress in the bootstrap protocol.
 type Phase string
 
-// The phases. A founder goes through Fresh, Writing, Promised and Joined. A node that joins an
-// existing group goes through Fresh, Joining and Joined. Writing is short: the node is storing its
-// promise, and counts as neither fresh nor promised. In Joining, the node has met a group and asks
-// it to take the node in.
+// A node that bootstraps a cluster goes through Fresh, Writing, Promised and Joined. A node that joins an existing
+// cluster goes through Fresh, Joining and Joined. Writing is the brief phase in which a node persists its promise and
+// counts as neither fresh nor promised. In Joining, the node has discovered a cluster and is requesting admission.
 const (
 	Fresh    Phase = "fresh"
 	Writing  Phase = "writing"
@@ -27,34 +26,34 @@ type Label struct {
 	Address string `json:"address"`
 }
 
-// Status is the state of a node, sent in a probe and in the answer to one.
+// Status is the bootstrap state of a node. It is sent in both probes and probe responses.
 type Status struct {
 	Protocol    int      `json:"protocol"`
 	ID          string   `json:"id"`
-	Instance    string   `json:"instance"` // drawn at each start: reveals a copied data directory
+	Instance    string   `json:"instance"` // random per process; detects a copied data directory
 	Name        string   `json:"name"`
-	Address     string   `json:"address"`         // advertised, host:port
-	Asked       string   `json:"asked,omitempty"` // the address that was dialed, in a probe
+	Address     string   `json:"address"`         // advertised host:port
+	DialedAddr  string   `json:"asked,omitempty"` // in a probe, the address that was dialed
 	ClusterSize int      `json:"cluster_size"`
 	Voters      int      `json:"voters"`
-	Level       uint32   `json:"level"`              // the highest feature level that it knows
-	Existing    bool     `json:"existing,omitempty"` // it is no founder, and waits for an existing group
+	Level       uint32   `json:"level"`              // highest supported feature level
+	JoinOnly    bool     `json:"existing,omitempty"` // the node only joins an existing cluster
 	Phase       Phase    `json:"phase"`
-	Candidates  []string `json:"candidates"` // known first-hand: --join, its own, and callers; ascending
-	// Candidates, and those of the nodes that it heard from; ascending
+	Candidates  []string `json:"candidates"` // first-hand addresses: --join, its own and callers'; sorted
+	// Union is the sorted union of Candidates and the candidates reported by other nodes.
 	Union      []string         `json:"union"`
-	Incomplete string           `json:"incomplete,omitempty"` // why Candidates may lack some; empty: it does not
+	Incomplete string           `json:"incomplete,omitempty"` // why Candidates may be incomplete, if so
 	Promise    *Promise         `json:"promise,omitempty"`
 	ClusterID  string           `json:"cluster_id,omitempty"` // when joining or joined
 	Members    map[string]Label `json:"members,omitempty"`    // by node ID, when joined
 }
 
-// Check returns an error if a status from another node must not be used. It accepts a formed group
-// of any protocol version.
-func (s Status) Check() error {
-	if s.Protocol != Protocol && s.Phase != Joined {
+// Validate returns an error if a status received from another node must not be used. The status of a node that has
+// joined a cluster is accepted in any protocol version.
+func (s Status) Validate() error {
+	if s.Protocol != ProtocolVersion && s.Phase != Joined {
 		return fmt.Errorf(
-			"speaks version %d of the forming protocol, this node version %d; run the same sidelock version on all nodes until the group is formed", s.Protocol, Protocol)
+			"speaks version %d of the forming protocol, this node version %d; run the same sidelock version on all nodes until the group is formed", s.Protocol, ProtocolVersion)
 	}
 	if len(s.Candidates) > MaxUnion || len(s.Union) > MaxUnion || len(s.Members) > MaxMembers {
 		return fmt.Errorf("reports %d candidates, a union of %d, %d members: too many", len(s.Candidates), len(s.Union),
@@ -63,28 +62,28 @@ func (s Status) Check() error {
 	if s.ID == "" || s.Address == "" {
 		return fmt.Errorf("reports the node ID %.40q and the address %.40q", s.ID, s.Address)
 	}
-	return s.checkPhase()
+	return s.validatePhase()
 }
 
-// checkPhase returns an error if the promise and the cluster do not fit the phase.
-func (s Status) checkPhase() error {
+// validatePhase returns an error if the promise or cluster ID is inconsistent with the phase.
+func (s Status) validatePhase() error {
 	bound, member := s.Promise != nil, s.ClusterID != ""
-	fits := false
+	valid := false
 	switch s.Phase {
 	case Fresh, Writing:
-		fits = !bound && !member
+		valid = !bound && !member
 	case Promised:
-		fits = bound && !member
+		valid = bound && !member
 	case Joining:
-		fits = !bound && member
+		valid = !bound && member
 	case Joined: // a node that joined later has no promise
-		fits = member
+		valid = member
 	}
-	if !fits {
+	if !valid {
 		return fmt.Errorf("reports the phase %.40q, which does not fit its promise or its cluster", s.Phase)
 	}
 	if bound {
-		return s.Promise.Check()
+		return s.Promise.Validate()
 	}
 	return nil
 }

@@ -1,17 +1,15 @@
-// Package discover finds the addresses of possible peers. It looks up the items of --join again at
-// each call.
+// Package discover resolves the entries of --join to the addresses of potential peers. Every call repeats the
+// lookups.
 //
-// It returns addresses and does not know which nodes answer there. The forming agreement
-// (internal/bootstrap) and the hello of the peer port check that. But discover must never hide that an
-// answer is incomplete: two halves of a set of nodes could then form two groups. So these rules
-// apply:
+// The package does not know which nodes listen at those addresses; the bootstrap protocol (internal/bootstrap) and
+// the peer handshake verify that. It must never hide that a result is incomplete, however, because two halves of a
+// set of nodes could then bootstrap separate clusters. It therefore follows these rules:
 //
-//   - A failed lookup is a fault, whatever else was found. Examples are a name that does not exist,
-//     a file that is missing or empty, more addresses than the limit, and half an answer (IPv4
-//     addresses, but a timeout for IPv6). Without a fault, the answer is complete as far as the
-//     sources know.
-//   - Each source has its own time limit. A source that hangs does not delay the others.
-//   - Answers are sorted and have no duplicates, so that equal answers compare equal.
+//   - A failed lookup is reported as an error, whatever else was found. Examples are a name that does not exist, a
+//     missing or empty file, more addresses than the limit, and a partial result (IPv4 addresses, but a timeout for
+//     IPv6). A result without errors is complete as far as the sources know.
+//   - Each source has its own timeout, so a source that hangs does not delay the others.
+//   - Results are sorted and deduplicated, so that equivalent results compare equal.
 //
-// Begin with [Parse].
+// Use [Parse] to create a [Finder].
 package discover

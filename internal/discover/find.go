@@ -11,97 +11,100 @@ import (
 	"sync/atomic"
 )
 
-// Resolver looks up DNS names. *net.Resolver implements it. With the network "ip", LookupNetIP must fail
-// if it cannot look up one of the two kinds of addresses, as net.Resolver does with StrictErrors.
+// Resolver looks up DNS names. It is implemented by *net.Resolver. For the network "ip", LookupNetIP must fail if the
+// lookup of either address family fails, as net.Resolver does with StrictErrors.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }
 
-// system asks the servers of /etc/resolv.conf. Only Go's own resolver knows StrictErrors.
-var system Resolver = &net.Resolver{PreferGo: true, StrictErrors: true}
+// systemResolver queries the servers in /etc/resolv.conf. Only the pure Go resolver supports StrictErrors.
+var systemResolver Resolver = &net.Resolver{PreferGo: true, StrictErrors: true}
 
 // Finder looks up the addresses of --join. Find is safe for concurrent use.
 type Finder struct {
-	// Resolver looks up names; nil: that of the machine. Do not change it after the first Find.
+	// Resolver looks up names. If it is nil, the system resolver is used. It must not be changed after the first call
+	// to Find.
 	Resolver Resolver
 
 	sources []source
 }
 
-// source looks up an item of --join, or a part of one.
-type source func(ctx context.Context, r Resolver) answer
+// A source looks up one --join entry, or a part of one.
+type source func(ctx context.Context, r Resolver) lookupResult
 
-// answer is the result of a lookup. The addresses are valid even if there are faults.
-type answer struct {
+// lookupResult is the result of a lookup. The addresses are valid even if there are errors.
+type lookupResult struct {
 	addresses []string
-	faults    []error
+	errs      []error
 }
 
-// Find repeats all lookups and returns the addresses (host:port), sorted and without duplicates.
-// Each failed lookup is a fault. Without faults the addresses are complete. It returns within
-// LookupTimeout, or soon after ctx ends. A lookup that takes longer than ctx is a fault too. If a lookup finds
-// nothing, Find returns the addresses of the one before.
-func (f *Finder) Find(ctx context.Context) (addresses []string, faults []error) {
+// Find repeats all lookups and returns the host:port addresses, sorted and deduplicated, along with the errors of the
+// lookups that failed or outlasted ctx. If there are no errors, the addresses are complete. A source that finds
+// nothing contributes the addresses from its previous lookup. Find returns within LookupTimeout, or shortly after ctx
+// is done.
+func (f *Finder) Find(ctx context.Context) (addresses []string, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, LookupTimeout)
 	defer cancel()
 	resolver := f.Resolver
 	if resolver == nil {
-		resolver = system
+		resolver = systemResolver
 	}
-	found := lookAll(ctx, resolver, f.sources...)
+	found := lookupAll(ctx, resolver, f.sources...)
 	slices.Sort(found.addresses)
 	found.addresses = slices.Compact(found.addresses)
 	if n := len(found.addresses); n > MaxAddresses {
 		found.addresses = found.addresses[:MaxAddresses]
-		found.faults = append(found.faults, fmt.Errorf("--join leads to %d addresses, at most %d are looked at: name fewer",
+		found.errs = append(found.errs, fmt.Errorf("--join leads to %d addresses, at most %d are looked at: name fewer",
 			n, MaxAddresses))
 	}
-	return found.addresses, found.faults
+	return found.addresses, found.errs
 }
 
-// lookAll looks up all sources at the same time.
-func lookAll(ctx context.Context, r Resolver, sources ...source) (all answer) {
-	answers := make([]answer, len(sources))
+// lookupAll queries all sources concurrently and merges their results.
+func lookupAll(ctx context.Context, r Resolver, sources ...source) (merged lookupResult) {
+	results := make([]lookupResult, len(sources))
 	var wg sync.WaitGroup
-	for i, look := range sources {
-		wg.Go(func() { answers[i] = look(ctx, r) })
+	for i, lookup := range sources {
+		wg.Go(func() { results[i] = lookup(ctx, r) })
 	}
 	wg.Wait()
-	for _, a := range answers {
-		all.addresses, all.faults = append(all.addresses, a.addresses...), append(all.faults, a.faults...)
+	for _, a := range results {
+		merged.addresses, merged.errs = append(merged.addresses, a.addresses...), append(merged.errs, a.errs...)
 	}
-	return all
+	return merged
 }
 
-// limited returns a source that returns when ctx ends, even if look does not. look has a sixth less than
-// LookupTimeout. So if a part of its lookups hangs, it can still return the rest. It runs once at a time, so
-// that hanging lookups do not accumulate. If ctx has an earlier deadline, look goes on in the background. An
-// answer without addresses gets those of the last lookup that found some. Faults name the item spec.
-func limited(spec string, look source) source {
+// withTimeout wraps lookup in a source that returns when ctx is done, even if lookup does not.
+//
+// lookup gets five sixths of LookupTimeout, so that it can still return partial results if some of its queries hang.
+// Only one call runs at a time, so that hanging lookups do not accumulate. If ctx has an earlier deadline, lookup
+// continues in the background. A result without addresses inherits those of the last lookup that found any. Errors
+// are prefixed with spec.
+func withTimeout(spec string, lookup source) source {
 	busy := make(chan struct{}, 1)
-	var last atomic.Pointer[answer]
-	last.Store(&answer{})
-	late := func(ctx context.Context) answer {
+	var last atomic.Pointer[lookupResult]
+	last.Store(&lookupResult{})
+	timedOut := func(ctx context.Context) lookupResult {
 		err := context.Cause(ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("no answer yet")
 		}
-		return answer{last.Load().addresses, prefix(spec, []error{err})}
+		return lookupResult{last.Load().addresses, annotateErrors(spec, []error{err})}
 	}
-	return func(ctx context.Context, r Resolver) answer {
+	return func(ctx context.Context, r Resolver) lookupResult {
 		select {
 		case busy <- struct{}{}:
 		case <-ctx.Done():
-			return late(ctx)
+			return timedOut(ctx)
 		}
-		found := make(chan answer, 1)
+		found := make(chan lookupResult, 1)
 		go func() {
 			defer func() { <-busy }()
-			looking, cancel := context.WithTimeout(context.WithoutCancel(ctx), LookupTimeout*5/6)
+			lookupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), LookupTimeout*5/6)
 			defer cancel()
-			a := look(looking, r)
-			a.faults = prefix(spec, a.faults)
+			a := lookup(lookupCtx, r)
+			a.errs = annotateErrors(spec, a.errs)
 			if len(a.addresses) == 0 {
 				a.addresses = last.Load().addresses
 			}
@@ -112,18 +115,18 @@ func limited(spec string, look source) source {
 		case a := <-found:
 			return a
 		case <-ctx.Done():
-			return late(ctx)
+			return timedOut(ctx)
 		}
 	}
 }
 
-// prefix puts an item of --join before each fault, and limits their number.
-func prefix(spec string, faults []error) []error {
-	if n := len(faults); n > maxFaults {
-		faults = append(faults[:maxFaults:maxFaults], fmt.Errorf("%d more faults", n-maxFaults))
+// annotateErrors prefixes each error with its --join entry and limits the number of errors.
+func annotateErrors(spec string, errs []error) []error {
+	if n := len(errs); n > maxErrors {
+		errs = append(errs[:maxErrors:maxErrors], fmt.Errorf("%d more faults", n-maxErrors))
 	}
-	for i, err := range faults {
-		faults[i] = fmt.Errorf("%s: %w", spec, err)
+	for i, err := range errs {
+		errs[i] = fmt.Errorf("%s: %w", spec, err)
 	}
-	return faults
+	return errs
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestItemsAreReadOrRefusedByName(t *testing.T) {
+func TestParse_InvalidEntry_ErrorNamesIt(t *testing.T) {
 	good := []string{
 		"10.0.0.2:5626", "[fd00::2]:5626", "web-0.web:5626", "my_host:1", "dns:web:5626", "dns:web.default.svc.cluster.local.:5626",
 		"srv:_peer._tcp.web", "srv:_peer._tcp.web.", "file:peers", "file:/etc/peers:1",
@@ -52,31 +52,31 @@ func TestItemsAreReadOrRefusedByName(t *testing.T) {
 	}
 }
 
-func TestNothingToLookForIsNoFault(t *testing.T) {
-	expect(t, finder(t, &zone{}), "")
+func TestFind_NoSources_NoError(t *testing.T) {
+	expectFind(t, newFinder(t, &fakeZone{}), "")
 }
 
-func TestAllSourcesAreFoldedInOrder(t *testing.T) {
-	path := nowhere(t)
-	write(t, path, "# the rack below\n10.0.0.9:5626 # new\n\n  [fd00::9]:5626\t\n10.0.0.2:5626")
-	z := &zone{
+func TestFind_MultipleSources_MergesAndSorts(t *testing.T) {
+	path := tempPath(t)
+	writeFileAtomic(t, path, "# the rack below\n10.0.0.9:5626 # new\n\n  [fd00::9]:5626\t\n10.0.0.2:5626")
+	z := &fakeZone{
 		hosts: map[string][]string{"web": {"10.0.0.3", "10.0.0.2", "fd00::2"}, "a.web.": {"10.0.0.4"}, "b.web.": {"fd00::5"}},
 		srvs: map[string][]net.SRV{"_peer._tcp.web": {{Target: "b.web.", Port: 7, Priority: 1},
 			{Target: "a.web.", Port: 5626, Priority: 2}}},
 	}
-	f := finder(t, z, "file:"+path, "srv:_peer._tcp.web", "dns:web:5626", "web-0:5626", "10.0.0.2:5626")
+	f := newFinder(t, z, "file:"+path, "srv:_peer._tcp.web", "dns:web:5626", "web-0:5626", "10.0.0.2:5626")
 	for range 3 {
-		expect(t, f,
+		expectFind(t, f,
 			"10.0.0.2:5626 10.0.0.3:5626 10.0.0.4:5626 10.0.0.9:5626 [fd00::2]:5626 [fd00::5]:7 [fd00::9]:5626 web-0:5626")
 	}
 }
 
-// TestWhatCannotBeLookedUpIsAFault: never an empty answer, and never half a one that looks whole.
-func TestWhatCannotBeLookedUpIsAFault(t *testing.T) {
-	empty, torn := nowhere(t), nowhere(t)
-	write(t, empty, "# nothing yet\n")
-	write(t, torn, "10.0.0.1:5626\n10.0.0.2:\n")
-	z := &zone{
+// A failed lookup must never look like an empty result, and a partial result must never look complete.
+func TestFind_LookupFails_ReturnsError(t *testing.T) {
+	empty, torn := tempPath(t), tempPath(t)
+	writeFileAtomic(t, empty, "# nothing yet\n")
+	writeFileAtomic(t, torn, "10.0.0.1:5626\n10.0.0.2:\n")
+	z := &fakeZone{
 		hosts: map[string][]string{
 			"half": {"10.0.0.1"}, "half/ip6": {"server misbehaving"}, "broken": {"i/o timeout"}, "a.web.": {"10.0.0.1"},
 		},
@@ -95,14 +95,14 @@ func TestWhatCannotBeLookedUpIsAFault(t *testing.T) {
 		{"srv:none", "", []string{"no SRV records"}},
 		{"srv:off", "", []string{"of no use"}},
 		{"srv:lame", "10.0.0.1:1", []string{"gone. has no addresses", "of no use"}},
-		{"file:" + nowhere(t), "", []string{"no such file"}},
+		{"file:" + tempPath(t), "", []string{"no such file"}},
 		{"file:" + empty, "", []string{"names no address"}},
 		{"file:" + torn, "10.0.0.1:5626", []string{"line 2: \"10.0.0.2:\""}},
 	} {
 		t.Run(c.spec, func(t *testing.T) {
-			expect(t, finder(t, z, c.spec), c.found, c.faults...)
-			// And beside it all the rest is found.
-			got, _ := finder(t, z, c.spec, "web-0:1").Find(t.Context())
+			expectFind(t, newFinder(t, z, c.spec), c.found, c.faults...)
+			// The other sources are still resolved.
+			got, _ := newFinder(t, z, c.spec, "web-0:1").Find(t.Context())
 			if !strings.HasSuffix(strings.Join(got, " "), "web-0:1") {
 				t.Errorf("found only %v", got)
 			}
@@ -110,78 +110,77 @@ func TestWhatCannotBeLookedUpIsAFault(t *testing.T) {
 	}
 }
 
-// TestTheHostsFileHasNamesOfOneKind: without a resolver of one's own the machine's is asked, and it
-// answers a name that its hosts file has with IPv4 addresses alone in its own way when asked for
-// IPv6.
-func TestTheHostsFileHasNamesOfOneKind(t *testing.T) {
-	got, faults := finder(t, nil, "dns:localhost:5626").Find(t.Context())
+// A Finder without a Resolver uses the system resolver, which behaves differently when it is asked for the IPv6
+// addresses of a name that has only IPv4 entries in the hosts file.
+func TestFind_HostsFileSingleFamily_NoError(t *testing.T) {
+	got, faults := newFinder(t, nil, "dns:localhost:5626").Find(t.Context())
 	if len(faults) > 0 || !slices.Contains(got, "127.0.0.1:5626") && !slices.Contains(got, "[::1]:5626") {
 		t.Errorf("%v, %v", got, faults)
 	}
 }
 
-func TestEverySearchLooksAgain(t *testing.T) {
-	z, path := &zone{}, nowhere(t)
-	f := finder(t, z, "dns:web:1", "file:"+path)
-	expect(t, f, "", "web has no addresses", "no such file")
+func TestFind_RepeatsLookups(t *testing.T) {
+	z, path := &fakeZone{}, tempPath(t)
+	f := newFinder(t, z, "dns:web:1", "file:"+path)
+	expectFind(t, f, "", "web has no addresses", "no such file")
 	z.set("web", "10.0.0.1")
-	write(t, path, "10.0.0.7:1\n")
-	expect(t, f, "10.0.0.1:1 10.0.0.7:1")
+	writeFileAtomic(t, path, "10.0.0.7:1\n")
+	expectFind(t, f, "10.0.0.1:1 10.0.0.7:1")
 	z.set("web", "10.0.0.2")
-	write(t, path, "10.0.0.8:1\n")
-	expect(t, f, "10.0.0.2:1 10.0.0.8:1")
+	writeFileAtomic(t, path, "10.0.0.8:1\n")
+	expectFind(t, f, "10.0.0.2:1 10.0.0.8:1")
 }
 
-func TestAnswersAreBoundedAndSaySo(t *testing.T) {
-	z := &zone{srvs: map[string][]net.SRV{}}
+func TestFind_TooManyResults_TruncatesWithError(t *testing.T) {
+	z := &fakeZone{srvs: map[string][]net.SRV{}}
 	var lines []string
 	for i := range MaxAddresses + 1 {
 		lines = append(lines, fmt.Sprintf("10.0.%d.%d:1", i/200, i%200))
 		z.srvs["many"] = append(z.srvs["many"], net.SRV{Target: ".", Port: 1})
 	}
-	path := nowhere(t)
-	write(t, path, strings.Join(lines, "\n"))
-	got, faults := finder(t, z, "file:"+path).Find(t.Context())
+	path := tempPath(t)
+	writeFileAtomic(t, path, strings.Join(lines, "\n"))
+	got, faults := newFinder(t, z, "file:"+path).Find(t.Context())
 	if len(got) != MaxAddresses || len(faults) != 1 || !strings.Contains(faults[0].Error(), "201 addresses") {
 		t.Errorf("%d addresses, faults %v", len(got), faults)
 	}
-	if _, faults := finder(t, z, "srv:many").Find(t.Context()); len(faults) != maxFaults+1 ||
-		!strings.Contains(faults[maxFaults].Error(), "more faults") {
+	if _, faults := newFinder(t, z, "srv:many").Find(t.Context()); len(faults) != maxErrors+1 ||
+		!strings.Contains(faults[maxErrors].Error(), "more faults") {
 		t.Errorf("%d faults: %v", len(faults), faults)
 	}
 }
 
-// TestWhatHangsTakesNothingFromTheOthers: not even a resolver that ignores its context, and however
-// often it is asked.
-func TestWhatHangsTakesNothingFromTheOthers(t *testing.T) {
+// A hanging source must not affect the others, even if its resolver ignores the context and Find is called
+// repeatedly.
+func TestFind_SourceHangs_ReturnsOtherSources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
-		z := &zone{hosts: map[string][]string{"web": {"10.0.0.1"}, "slow": {"10.0.0.2"}}, hang: map[string]chan struct{}{
+		z := &fakeZone{hosts: map[string][]string{"web": {"10.0.0.1"}, "slow": {"10.0.0.2"}}, hang: map[string]chan struct{}{
 			"slow": gate}}
-		f := finder(t, z, "dns:slow:1", "dns:web:1", "web-0:1")
+		f := newFinder(t, z, "dns:slow:1", "dns:web:1", "web-0:1")
 		for round := range 3 {
 			begin := time.Now()
-			expect(t, f, "10.0.0.1:1 web-0:1", "dns:slow:1: no answer yet")
+			expectFind(t, f, "10.0.0.1:1 web-0:1", "dns:slow:1: no answer yet")
 			if took := time.Since(begin); took > LookupTimeout {
 				t.Errorf("round %d took %v", round, took)
 			}
 		}
-		if z.asked != 1 {
-			t.Errorf("%d questions pile up", z.asked)
+		if z.hungQueries != 1 {
+			t.Errorf("%d questions pile up", z.hungQueries)
 		}
 		z.mu.Lock()
 		z.hang = nil
 		z.mu.Unlock()
 		close(gate)
-		expect(t, f, "10.0.0.1:1 10.0.0.2:1 web-0:1")
+		expectFind(t, f, "10.0.0.1:1 10.0.0.2:1 web-0:1")
 	})
 }
 
-func TestASearchEndsWithItsContext(t *testing.T) {
+func TestFind_ContextCanceled_Returns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		defer close(gate)
-		f := finder(t, &zone{hang: map[string]chan struct{}{"slow": gate}}, "dns:slow:1", "web-0:1")
+		f := newFinder(t, &fakeZone{hang: map[string]chan struct{}{"slow": gate}}, "dns:slow:1", "web-0:1")
 		stopped := errors.New("the node is stopping")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Second, func() { cancel(stopped) })
@@ -193,55 +192,55 @@ func TestASearchEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// TestSearchesAtTheSameTimeWaitForEachOther: two callers that both want all are both served.
-func TestSearchesAtTheSameTimeWaitForEachOther(t *testing.T) {
+// Two concurrent callers both get the complete result.
+func TestFind_ConcurrentCalls_BothSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
-		z := &zone{hosts: map[string][]string{"slow": {"10.0.0.2"}}, hang: map[string]chan struct{}{"slow": gate}}
-		f := finder(t, z, "dns:slow:1")
+		z := &fakeZone{hosts: map[string][]string{"slow": {"10.0.0.2"}}, hang: map[string]chan struct{}{"slow": gate}}
+		f := newFinder(t, z, "dns:slow:1")
 		time.AfterFunc(time.Second, func() { close(gate) })
 		done := make(chan bool)
 		for range 2 {
-			go func() { expect(t, f, "10.0.0.2:1"); done <- true }()
+			go func() { expectFind(t, f, "10.0.0.2:1"); done <- true }()
 		}
 		<-done
 		<-done
 	})
 }
 
-// noIPv6 drops questions for IPv6 addresses, as some name servers do. A lookup then ends with its
-// context.
-type noIPv6 struct{ zone }
+// ipv6DroppingResolver drops queries for IPv6 addresses, as some name servers do. Such a lookup blocks until its
+// context is done.
+type ipv6DroppingResolver struct{ fakeZone }
 
-func (r *noIPv6) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+func (r *ipv6DroppingResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
 	if network != "ip4" {
 		<-ctx.Done()
 		return nil, &net.DNSError{Err: "i/o timeout", Name: host, IsTimeout: true}
 	}
-	return r.zone.LookupNetIP(ctx, network, host)
+	return r.fakeZone.LookupNetIP(ctx, network, host)
 }
 
-func TestFind_HalfOfALookupHangs_ReturnsOtherHalf(t *testing.T) {
+func TestFind_IPv6LookupHangs_ReturnsIPv4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &noIPv6{zone{hosts: map[string][]string{"web": {"10.0.0.1"}}}}
+		r := &ipv6DroppingResolver{fakeZone{hosts: map[string][]string{"web": {"10.0.0.1"}}}}
 		for range 20 {
-			expect(t, finder(t, r, "dns:web:1"), "10.0.0.1:1", "lookup web: i/o timeout")
+			expectFind(t, newFinder(t, r, "dns:web:1"), "10.0.0.1:1", "lookup web: i/o timeout")
 		}
 	})
 }
 
-// TestFind_SlowLookup_LastAnswerCounts: the lookup goes on, and the next Find knows its answer.
-func TestFind_SlowLookup_LastAnswerCounts(t *testing.T) {
+// A slow lookup continues in the background, and the next Find uses its result.
+func TestFind_SlowLookup_ReturnsPreviousResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
-		z := &zone{hosts: map[string][]string{"web": {"10.0.0.1"}}}
-		f := finder(t, z, "dns:web:1")
+		z := &fakeZone{hosts: map[string][]string{"web": {"10.0.0.1"}}}
+		f := newFinder(t, z, "dns:web:1")
 		hurried := func() ([]string, []error) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			return f.Find(ctx)
 		}
-		expect(t, f, "10.0.0.1:1")
+		expectFind(t, f, "10.0.0.1:1")
 		z.hang = map[string]chan struct{}{"web": gate}
 		z.set("web", "10.0.0.2")
 		if found, faults := hurried(); len(faults) != 1 || !slices.Equal(found, []string{"10.0.0.1:1"}) {

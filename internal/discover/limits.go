@@ -3,13 +3,13 @@ package discover
 import "time"
 
 const (
-	// LookupTimeout limits one lookup of a source, with all its DNS queries. Resolvers ask the second DNS
-	// server after 5 s.
+	// LookupTimeout limits one lookup of a source, including all of its DNS queries. Resolvers fall back to the
+	// second DNS server after 5 s.
 	LookupTimeout = 15 * time.Second
-	// MaxAddresses is the maximum number of addresses of one Find, over all sources. More is a
-	// fault.
+	// MaxAddresses is the maximum number of addresses that Find returns from all sources together. Exceeding it is an
+	// error.
 	MaxAddresses = 200
-	// maxFaults is the maximum number of faults listed for one source. The others are only counted.
-	maxFaults = 8
-	maxHost   = 253 // bytes of a DNS name
+	// maxErrors is the maximum number of errors listed for one source. Further errors are only counted.
+	maxErrors  = 8
+	maxHostLen = 253 // maximum length of a DNS name in bytes
 )

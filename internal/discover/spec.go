@@ -10,45 +10,45 @@ import (
 	"strings"
 )
 
-// Parse reads the items of --join. Each item has one of these forms:
+// Parse parses the entries of --join. Each entry has one of these forms:
 //
 //	host:port         an address that needs no lookup
 //	dns:name:port     all IPv4 and IPv6 addresses of a name, with that port
 //	srv:name          targets and ports of a name's SRV records, and their addresses
-//	file:path         one host:port per line; # begins a comment
+//	file:path         one host:port per line; # starts a comment
 //
-// The error lists all invalid items. Parse looks nothing up: names and files need not exist yet.
+// The error lists all invalid entries. Parse performs no lookups, so names and files need not exist yet.
 func Parse(specs []string) (*Finder, error) {
 	f := &Finder{}
-	var faults []error
+	var errs []error
 	for _, spec := range specs {
-		s, err := parse(spec)
-		faults = append(faults, err) // errors.Join ignores nil
-		f.sources = append(f.sources, limited(spec, s))
+		s, err := parseSpec(spec)
+		errs = append(errs, err) // errors.Join ignores nil
+		f.sources = append(f.sources, withTimeout(spec, s))
 	}
-	return f, errors.Join(faults...)
+	return f, errors.Join(errs...)
 }
 
-func parse(spec string) (source, error) {
+func parseSpec(spec string) (source, error) {
 	scheme, rest, _ := strings.Cut(spec, ":")
 	switch scheme {
 	case "dns":
 		return parseDNS(spec, rest)
 	case "srv":
-		if !isName(rest) || isAddress(rest) {
+		if !isHostName(rest) || isIPAddress(rest) {
 			return nil, fmt.Errorf("%q is not srv:name, such as srv:_peer._tcp.sidelock.example", spec)
 		}
-		return service(rest), nil
+		return srvSource(rest), nil
 	case "file":
 		if rest == "" {
 			return nil, fmt.Errorf("%q is not file:path", spec)
 		}
-		return file(rest), nil
+		return fileSource(rest), nil
 	}
 	if err := checkAddress(spec); err != nil {
 		return nil, err
 	}
-	return fixed(spec), nil
+	return staticSource(spec), nil
 }
 
 func parseDNS(spec, rest string) (source, error) {
@@ -56,14 +56,14 @@ func parseDNS(spec, rest string) (source, error) {
 	switch {
 	case err != nil || name == "":
 		return nil, fmt.Errorf("%q is not dns:name:port, such as dns:sidelock.default.svc:5626", spec)
-	case isAddress(name):
+	case isIPAddress(name):
 		return nil, fmt.Errorf("%q: %s is an address already; leave dns: out", spec, name)
-	case !isName(name):
+	case !isHostName(name):
 		return nil, fmt.Errorf("%q: %q is not a host name", spec, name)
 	case port == 0:
 		return nil, fmt.Errorf("%q: nobody can dial port 0", spec)
 	}
-	return host(name, port), nil
+	return hostSource(name, port), nil
 }
 
 // checkAddress returns an error if addr is not a host:port that can be dialed.
@@ -80,11 +80,11 @@ func checkAddress(addr string) error {
 
 // splitHostPort is net.SplitHostPort for numeric ports.
 func splitHostPort(addr string) (string, uint16, error) {
-	host, word, err := net.SplitHostPort(addr)
+	host, portStr, err := net.SplitHostPort(addr)
 	if err != nil {
 		return "", 0, err
 	}
-	port, err := strconv.ParseUint(word, 10, 16)
+	port, err := strconv.ParseUint(portStr, 10, 16)
 	return host, uint16(port), err
 }
 
@@ -96,19 +96,19 @@ func CheckHost(host string) error {
 		}
 		return nil
 	}
-	if !isName(host) {
+	if !isHostName(host) {
 		return fmt.Errorf("%q is neither an IP address nor a host name", host)
 	}
 	return nil
 }
 
-// hostName matches a DNS name of letters, digits, hyphens and underscores. Container networks and
-// SRV records use underscores. A dot at the end prevents the use of a search list.
-var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}(\.[A-Za-z0-9_][A-Za-z0-9_-]{0,62})*\.?$`)
+// hostNameRE matches a DNS name made of letters, digits, hyphens and underscores. Underscores occur in container
+// networks and SRV records. A trailing dot disables the search list.
+var hostNameRE = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_-]{0,62}(\.[A-Za-z0-9_][A-Za-z0-9_-]{0,62})*\.?$`)
 
-func isName(host string) bool { return len(host) <= maxHost && hostName.MatchString(host) }
+func isHostName(host string) bool { return len(host) <= maxHostLen && hostNameRE.MatchString(host) }
 
-func isAddress(host string) bool {
+func isIPAddress(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return err == nil
 }

@@ -10,19 +10,18 @@ import (
 	"time"
 )
 
-// Dial connects to a node by its ID, at the address in the book, and returns the hello of the node
-// that answers. The error is ErrNoAddress if no address is known, and a *HelloError if the node
-// refuses, or if another node answers. Dial reports each failure to Config.OnDialError. Port.Close
-// closes the connection if the caller has not.
-func (p *Port) Dial(ctx context.Context, k Kind, nodeID string) (net.Conn, Hello, error) {
-	return p.dialWithin(ctx, 0, k, nodeID)
+// Dial connects to the node with the given ID at its address in the registry and returns that node's hello. The error
+// is ErrNoAddress if no address is known, and a *HelloError if the node rejects the connection or a different node
+// responds. Dial reports every failure to Config.OnDialError. Mux.Close closes the connection if the caller has not.
+func (p *Mux) Dial(ctx context.Context, k Kind, nodeID string) (net.Conn, Hello, error) {
+	return p.dialTimeout(ctx, 0, k, nodeID)
 }
 
-// dialWithin is Dial with a separate limit for connecting; 0: none.
-func (p *Port) dialWithin(ctx context.Context, connect time.Duration, k Kind, nodeID string) (conn net.Conn, h Hello,
+// dialTimeout is like Dial with a separate timeout for establishing the connection. Zero means no timeout.
+func (p *Mux) dialTimeout(ctx context.Context, connectTimeout time.Duration, k Kind, nodeID string) (conn net.Conn, h Hello,
 	err error) {
-	if address := p.cfg.Book.Get(nodeID).Address; address != "" {
-		conn, h, err = p.dialAddr(ctx, connect, k, address, nodeID)
+	if address := p.cfg.Registry.Get(nodeID).Address; address != "" {
+		conn, h, err = p.dialAddr(ctx, connectTimeout, k, address, nodeID)
 	} else {
 		err = fmt.Errorf("%w for node %s: wait until it has been found again", ErrNoAddress, nodeID)
 	}
@@ -32,57 +31,57 @@ func (p *Port) dialWithin(ctx context.Context, connect time.Duration, k Kind, no
 	return conn, h, err
 }
 
-// DialAddr connects to any node that answers at host:port, for probes. The kinds raft and forward
-// need a target and are refused by the other side.
-func (p *Port) DialAddr(ctx context.Context, k Kind, addr string) (net.Conn, Hello, error) {
+// DialAddr connects to whichever node listens at host:port. It is meant for probes: the other side rejects KindRaft
+// and KindForward, which require a target.
+func (p *Mux) DialAddr(ctx context.Context, k Kind, addr string) (net.Conn, Hello, error) {
 	return p.dialAddr(ctx, 0, k, addr, "")
 }
 
-func (p *Port) dialAddr(ctx context.Context, connect time.Duration, k Kind, addr, target string) (net.Conn, Hello,
+func (p *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k Kind, addr, target string) (net.Conn, Hello,
 	error) {
 	connecting, cancel := ctx, context.CancelFunc(func() {})
-	if connect > 0 {
-		connecting, cancel = context.WithTimeout(ctx, connect)
+	if connectTimeout > 0 {
+		connecting, cancel = context.WithTimeout(ctx, connectTimeout)
 	}
-	bare, err := p.connect(connecting, addr, target)
+	rawConn, err := p.connect(connecting, addr, target)
 	cancel()
 	if err != nil {
-		p.clearFault(addr)
+		p.clearDialStatus(addr)
 		return nil, Hello{}, fmt.Errorf("peer %s is not reachable: %w", addr, err)
 	}
-	began := time.Now()
-	conn, h, err := p.introduce(ctx, bare, k, addr, target, "")
-	if fault, known := faultOf(err, time.Since(began)-p.cfg.Travel); known {
-		p.setFault(addr, k, fault)
+	start := time.Now()
+	conn, h, err := p.handshake(ctx, rawConn, k, addr, target, "")
+	if status, known := classifyHandshake(err, time.Since(start)-p.cfg.RTTAllowance); known {
+		p.setDialStatus(addr, k, status)
 	}
 	return conn, h, err
 }
 
-// introduce secures a new connection and exchanges hellos over it. It closes the connection after an
-// error. via is the name of the relay; empty if there is none.
-func (p *Port) introduce(ctx context.Context, bare net.Conn, k Kind, addr, target, via string) (net.Conn, Hello, error) {
-	tracked, err := p.track(bare)
+// handshake secures a new connection and exchanges hellos over it. It closes the connection on error. via is the name
+// of the relay, or empty for a direct connection.
+func (p *Mux) handshake(ctx context.Context, rawConn net.Conn, k Kind, addr, target, via string) (net.Conn, Hello, error) {
+	tracked, err := p.track(rawConn)
 	if err != nil {
 		return nil, Hello{}, err
 	}
-	conn, h, err := p.greet(ctx, tracked, k, addr, target, via)
+	conn, h, err := p.exchangeHellos(ctx, tracked, k, addr, target, via)
 	if err != nil {
 		tracked.Close()
-		refused, answered := errors.AsType[*HelloError](err)
+		helloErr, isHelloErr := errors.AsType[*HelloError](err)
 		switch {
-		case errors.Is(err, os.ErrDeadlineExceeded): // greet sets the deadline when ctx ends
+		case errors.Is(err, os.ErrDeadlineExceeded): // exchangeHellos sets the deadline when ctx is done
 			err = fmt.Errorf("%w (%w)", err, cmp.Or(ctx.Err(), context.DeadlineExceeded))
-		case ctx.Err() == nil && (!answered || refused.Code == CodeCertificate):
-			p.logUnsecured(bare.RemoteAddr(), err)
+		case ctx.Err() == nil && (!isHelloErr || helloErr.Code == CodeCertificate):
+			p.logHandshakeError(rawConn.RemoteAddr(), err)
 		}
 		return nil, Hello{}, err
 	}
 	return conn, h, nil
 }
 
-// greet sends this node's hello, reads the answer and verifies the node that answers.
-func (p *Port) greet(ctx context.Context, c net.Conn, k Kind, addr, target, via string) (net.Conn, Hello, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.Within(HelloTimeout))
+// exchangeHellos sends this node's hello, reads the response and verifies the responder.
+func (p *Mux) exchangeHellos(ctx context.Context, c net.Conn, k Kind, addr, target, via string) (net.Conn, Hello, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.WithRTT(HelloTimeout))
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -90,87 +89,87 @@ func (p *Port) greet(ctx context.Context, c net.Conn, k Kind, addr, target, via 
 	if err != nil {
 		return nil, Hello{}, err
 	}
-	own := p.cfg.Identity()
-	mine := own.hello(k, target)
-	mine.Seen, mine.Via = p.cfg.Book.Get(target).Life, via
-	if err := writeFrame(conn, mine); err != nil {
-		return nil, Hello{}, p.cfg.Security.Explain(conn, addr, fmt.Errorf("sending the hello: %w", err))
+	self := p.cfg.Identity()
+	hello := self.hello(k, target)
+	hello.PeerIncarnation, hello.Via = p.cfg.Registry.Get(target).Incarnation, via
+	if err := writeFrame(conn, hello); err != nil {
+		return nil, Hello{}, p.cfg.Security.ExplainError(conn, addr, fmt.Errorf("sending the hello: %w", err))
 	}
-	var a answer
-	if err := readFrame(conn, &a); err != nil {
-		return nil, Hello{}, p.cfg.Security.Explain(conn, addr, err)
+	var resp helloResponse
+	if err := readFrame(conn, &resp); err != nil {
+		return nil, Hello{}, p.cfg.Security.ExplainError(conn, addr, err)
 	}
-	if err := p.judge(conn, own, k, addr, target, a); err != nil {
+	if err := p.verifyResponse(conn, self, k, addr, target, resp); err != nil {
 		return nil, Hello{}, err
 	}
-	if k != KindProbe || target == "" && p.acceptsProbeIdentity(own, a.Hello, addr) {
-		p.learn(own, a.Hello)
+	if k != KindProbe || target == "" && p.acceptsProbeIdentity(self, resp.Hello, addr) {
+		p.recordEndpoint(self, resp.Hello)
 	}
 	if !stop() {
 		return nil, Hello{}, ctx.Err()
 	}
-	c.SetDeadline(time.Time{}) // fails if the peer has closed the connection: the caller's next read reports that
-	return conn, a.Hello, nil
+	c.SetDeadline(time.Time{}) // fails if the peer has closed the connection, which the caller's next read reports
+	return conn, resp.Hello, nil
 }
 
-// judge returns an error unless the responder accepted the hello, and is the node that was dialed. Both
-// sides check, so a responder's acceptance alone is not enough.
-func (p *Port) judge(conn net.Conn, own Identity, k Kind, addr, target string, a answer) error {
-	there := a.Hello.Identity
-	refused := func(code Code, message string, ours bool) error {
-		return &HelloError{Address: addr, Code: code, Message: message, Peer: a.Hello, Ours: ours}
+// verifyResponse returns an error unless the responder accepted the hello and is the node that was dialed. Both sides
+// verify each other, so the responder's acceptance alone is not enough.
+func (p *Mux) verifyResponse(conn net.Conn, self Identity, k Kind, addr, target string, resp helloResponse) error {
+	remote := resp.Hello.Identity
+	reject := func(code Code, message string, ours bool) error {
+		return &HelloError{Address: addr, Code: code, Message: message, Peer: resp.Hello, RejectedLocally: ours}
 	}
-	isMember := own.ClusterID != "" && there.ClusterID == own.ClusterID
+	isMember := self.ClusterID != "" && remote.ClusterID == self.ClusterID
 	switch {
-	case !a.OK:
-		return refused(a.Code, a.Message, false)
-	case isNamedOtherwise(own, there):
-		return refused(CodeClusterName, otherName(there, own), true)
+	case !resp.OK:
+		return reject(resp.Code, resp.Message, false)
+	case clusterNamesDiffer(self, remote):
+		return reject(CodeClusterName, clusterNameMessage(remote, self), true)
 	case k != KindProbe && !isMember:
-		return refused(CodeForeignCluster, foreign(there, own), false)
-	case target != "" && there.NodeID != target:
-		return refused(CodeWrongTarget, wrongTarget(target, there), true)
+		return reject(CodeForeignCluster, foreignClusterMessage(remote, self), false)
+	case target != "" && remote.NodeID != target:
+		return reject(CodeWrongTarget, wrongTargetMessage(target, remote), true)
 	}
-	if err := p.cfg.Security.Vouches(conn, a.Hello); err != nil {
-		return refused(CodeCertificate, err.Error(), false)
+	if err := p.cfg.Security.VerifyIdentity(conn, resp.Hello); err != nil {
+		return reject(CodeCertificate, err.Error(), false)
 	}
-	if why := forgotten(p.cfg.Identity(), a.Hello); isMember && why != "" {
-		switch copied := p.IsFromCopy(a.Hello); {
+	if reason := detectRollback(p.cfg.Identity(), resp.Hello); isMember && reason != "" {
+		switch copied := p.IsFromClone(resp.Hello); {
 		case !copied:
-			return refused(CodeRolledBack, why, false)
+			return reject(CodeRolledBack, reason, false)
 		case k != KindProbe:
-			return refused(CodeTwin, fromCopy(a.Hello), true)
+			return reject(CodeDuplicateNode, clonedClusterMessage(resp.Hello), true)
 		}
 	}
 	if k != KindProbe {
-		if code, message := p.checkIncarnation(a.Hello, addr); code != "" {
-			return refused(code, message, true)
+		if code, message := p.checkIncarnation(resp.Hello, addr); code != "" {
+			return reject(code, message, true)
 		}
 	}
 	return nil
 }
 
-// dialedConn is a dialed connection that Port.Close closes, too.
+// dialedConn is an outbound connection that is tracked so that Mux.Close can close it.
 type dialedConn struct {
 	net.Conn
-	port *Port
+	mux *Mux
 }
 
-func (p *Port) track(c net.Conn) (net.Conn, error) {
+func (p *Mux) track(c net.Conn) (net.Conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		c.Close()
 		return nil, ErrClosed
 	}
-	d := &dialedConn{Conn: c, port: p}
+	d := &dialedConn{Conn: c, mux: p}
 	p.conns[d] = nil
 	return d, nil
 }
 
 func (d *dialedConn) Close() error {
-	d.port.mu.Lock()
-	delete(d.port.conns, d)
-	d.port.mu.Unlock()
+	d.mux.mu.Lock()
+	delete(d.mux.conns, d)
+	d.mux.mu.Unlock()
 	return d.Conn.Close()
 }

@@ -1,28 +1,23 @@
-// Package peer connects the nodes of a group. It has one port for Raft, forwarded commands, event
-// streams and probes, and the Raft transport.
+// Package peer implements the network layer between the nodes of a cluster. It multiplexes Raft traffic, forwarded
+// commands, event streams and probes over one port, and provides the Raft transport.
 //
-// Every connection begins with a hello (hello.go). It contains the identity of the caller, its
-// cluster, and the ID of the node that the caller wants to reach. The port (port.go) checks the
-// hello before a handler gets the connection. It refuses callers of other clusters and connections
-// meant for another node. hashicorp/raft itself does not check which node answers at an address, so
-// a reused address could vote twice. The Book resolves node IDs to host:port for each dial, so a
-// node can move without a change of the membership.
+// Every connection starts with a [Hello], which contains the caller's identity, its cluster, and the ID of the node
+// that it wants to reach. The [Mux] verifies the hello before it passes the connection to a handler, and rejects
+// callers from other clusters as well as connections meant for another node. hashicorp/raft does not check which node
+// responds at an address, so without this check a reused address could vote twice. The [Registry] resolves a node ID
+// to host:port on every dial, so a node can move without a membership change.
 //
-// Transport (transport.go) is raft.NetworkTransport over that port. It has two halves: sender
-// (send.go) makes requests to peers, and inbox (inbox.go) passes requests of peers to Raft. Both
-// have guards against faults found in hashicorp/raft v1.7.3. Each guard has a test that fails
-// without it:
+// [Transport] wraps raft.NetworkTransport on top of the Mux. Its sender makes requests to peers, and its inbox passes
+// requests from peers to Raft. Both work around bugs found in hashicorp/raft v1.7.3, and each workaround has a test
+// that fails without it:
+//   - inbox.go: Heartbeats never race with the main thread, but still get a response while it waits for the disk
+//     (hashicorp/raft #695). Votes depend on term and log, not on the voter's configuration.
+//   - append_entries.go: The commit index never exceeds the entries sent with it. Requests are numbered so that they
+//     can confirm leadership. Retries replace a backoff that grows to 10 s. Nothing is sent while this node's disk
+//     hangs. Pipelining is disabled (hashicorp/raft #612).
+//   - install_snapshot.go: A snapshot is not installed over entries that the log already has, and committed entries
+//     are not compared again.
+//   - conn_pool.go: Broken pooled connections are replaced immediately.
 //
-//	inbox.go     heartbeats never race the main thread, and are still answered
-//	             while it waits for the disk (hashicorp/raft #695); votes depend
-//	             on term and log, not on the voter's configuration
-//	append.go    no commit index beyond the entries sent with it; numbered
-//	             AppendEntries, for confirmations; retries instead of a backoff
-//	             that grows to 10 s; nothing is sent while this node's disk
-//	             hangs; no pipelining (hashicorp/raft #612)
-//	seam.go      no snapshot is installed over entries that the log has, and
-//	             committed entries are not compared again
-//	outgoing.go  broken pooled connections fail over at once
-//
-// Call Listen, then NewTransport, then raft.NewRaft, then Transport.Bind.
+// Call Listen, NewTransport, raft.NewRaft and Transport.Bind, in that order.
 package peer

@@ -6,48 +6,48 @@ import (
 	"slices"
 )
 
-// ErrClosed is returned by operations on a closed port or transport.
+// ErrClosed is returned by operations on a closed Mux or Transport.
 var ErrClosed = errors.New("peer port is closed")
 
-// ErrStoreStalled is returned instead of sending AppendEntries while this node's own log write has
-// run for longer than StoreStallLimit.
+// ErrStoreStalled is returned instead of sending AppendEntries while this node's own log write has been running for
+// longer than StoreStallTimeout.
 var ErrStoreStalled = errors.New("own log write is stalled: not claiming leadership any longer; check this node's disk")
 
-// ErrCommitStalled is returned instead of sending AppendEntries and requests for votes while this node
-// leaves leadership to others: see commitWatch.
+// ErrCommitStalled is returned instead of sending AppendEntries and vote requests while this node yields leadership
+// to other voters. See commitMonitor.
 var ErrCommitStalled = errors.New("the other voters answer, and no majority takes log entries from this node: leaving " +
 	"Raft leadership to another voter; check the network between them, above all its MTU")
 
-// ErrNoAddress is returned by Port.Dial if the book has no address for the node. Probe the
-// addresses of discovery to find the node, then call Learn.
+// ErrNoAddress is returned by Mux.Dial if the registry has no address for the node. To find the node, probe the
+// addresses from discovery and then call Registry.SetEndpoint.
 var ErrNoAddress = errors.New("no address is known")
 
-// HelloError means that the hello of a connection was refused, and says why.
+// HelloError reports that a connection was rejected during the hello exchange.
 type HelloError struct {
-	Address string
-	Code    Code
-	Message string // cause and remedy, for people
-	Peer    Hello  // the responder; may be empty if it could not read the hello
-	Ours    bool   // this node refused the responder, not the other way round
+	Address         string
+	Code            Code
+	Message         string // human-readable cause and remedy
+	Peer            Hello  // the responder; may be empty if it could not read the hello
+	RejectedLocally bool   // this node rejected the responder, rather than the reverse
 }
 
 func (e *HelloError) Error() string {
-	if e.Ours {
+	if e.RejectedLocally {
 		return fmt.Sprintf("peer %s is refused: %s (%s)", e.Address, e.Message, e.Code)
 	}
 	return fmt.Sprintf("peer %s refused: %s (%s)", e.Address, e.Message, e.Code)
 }
 
-// foreign returns an error text for two nodes of different clusters, with the remedy. If a recovery
-// has replaced one cluster by the other, the member of the old cluster must rejoin as a new node.
-// It does not know of the recovery, and must not take part with its old log.
-func foreign(a, b Identity) string {
+// foreignClusterMessage returns the error message, including the remedy, for two nodes of different clusters. If a
+// recovery has replaced one cluster with the other, the member of the old cluster must rejoin as a new node: it is
+// unaware of the recovery and must not participate with its old log.
+func foreignClusterMessage(a, b Identity) string {
 	for _, pair := range [][2]Identity{{a, b}, {b, a}} {
-		old, now := pair[0], pair[1]
-		if old.ClusterID != "" && slices.Contains(now.Ancestors, old.ClusterID) {
+		old, recovered := pair[0], pair[1]
+		if old.ClusterID != "" && slices.Contains(recovered.Ancestors, old.ClusterID) {
 			return fmt.Sprintf(
 				"cluster %q, to which %s belongs, was replaced by recovery as %q, of which %s is: move the data directory of the former away and start it again; it joins as a new member",
-				old.ClusterID, old.label(), now.ClusterID, now.label())
+				old.ClusterID, old.label(), recovered.ClusterID, recovered.label())
 		}
 	}
 	return fmt.Sprintf(

@@ -14,17 +14,17 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// synced is the part of a Store whose entries are durable at once.
-type synced struct{}
+// alwaysDurable implements the durability methods of a Store whose entries are immediately durable.
+type alwaysDurable struct{}
 
-func (synced) Writing() (time.Time, bool) { return time.Time{}, false }
-func (synced) Durable() uint64            { return math.MaxUint64 }
-func (synced) AwaitDurable(uint64) error  { return nil }
+func (alwaysDurable) Writing() (time.Time, bool) { return time.Time{}, false }
+func (alwaysDurable) Durable() uint64            { return math.MaxUint64 }
+func (alwaysDurable) AwaitDurable(uint64) error  { return nil }
 
-// slowStore is a log store in memory whose StoreLogs takes as long as told.
+// slowStore is an in-memory log store whose StoreLogs has a configurable delay.
 type slowStore struct {
 	*raft.InmemStore
-	synced
+	alwaysDurable
 	mu     sync.Mutex
 	epoch  uint64
 	since  time.Time
@@ -58,7 +58,7 @@ func (s *slowStore) setDelay(d time.Duration) {
 	s.delay = d
 }
 
-func (s *slowStore) begin() time.Duration {
+func (s *slowStore) beginWrite() time.Duration {
 	s.mu.Lock()
 	s.epoch, s.since, s.busy = s.epoch+1, time.Now(), true
 	d, fs := s.delay, s.onBusy
@@ -69,15 +69,15 @@ func (s *slowStore) begin() time.Duration {
 	return d
 }
 
-func (s *slowStore) end() {
+func (s *slowStore) endWrite() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.busy = false
 }
 
 func (s *slowStore) StoreLogs(l []*raft.Log) error {
-	time.Sleep(s.begin())
-	defer s.end()
+	time.Sleep(s.beginWrite())
+	defer s.endWrite()
 	return s.InmemStore.StoreLogs(l)
 }
 
@@ -86,58 +86,64 @@ func (s *slowStore) IsMonotonic() bool { return true }
 
 func (s *slowStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// journal is an FSM that remembers what was applied.
-type journal struct {
+// recordingFSM is an FSM that records the applied commands.
+type recordingFSM struct {
 	mu   sync.Mutex
 	data []string
 }
 
-func (j *journal) Apply(l *raft.Log) any {
+func (j *recordingFSM) Apply(l *raft.Log) any {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.data = append(j.data, string(l.Data))
 	return nil
 }
-func (j *journal) applied() []string {
+func (j *recordingFSM) applied() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return append([]string(nil), j.data...)
 }
-func (j *journal) Snapshot() (raft.FSMSnapshot, error) { return nil, fmt.Errorf("no snapshots here") }
-func (j *journal) Restore(r io.ReadCloser) error       { return r.Close() }
+func (j *recordingFSM) Snapshot() (raft.FSMSnapshot, error) {
+	return nil, fmt.Errorf("no snapshots here")
+}
+func (j *recordingFSM) Restore(r io.ReadCloser) error { return r.Close() }
 
-// view is a fake RaftView.
-type view struct {
-	mu    sync.Mutex
-	state raft.RaftState
-	term  uint64
-	gone  bool
-	last  uint64 // index of the log's last entry; all are committed
+// fakeRaftView is a fake RaftView.
+type fakeRaftView struct {
+	mu          sync.Mutex
+	state       raft.RaftState
+	term        uint64
+	peerRemoved bool
+	last        uint64 // index of the log's last entry; all are committed
 }
 
-func (v *view) State() raft.RaftState      { v.mu.Lock(); defer v.mu.Unlock(); return v.state }
-func (v *view) CurrentTerm() uint64        { v.mu.Lock(); defer v.mu.Unlock(); return v.term }
-func (v *view) Peer(id raft.ServerID) bool { v.mu.Lock(); defer v.mu.Unlock(); return !v.gone }
+func (v *fakeRaftView) State() raft.RaftState { v.mu.Lock(); defer v.mu.Unlock(); return v.state }
+func (v *fakeRaftView) CurrentTerm() uint64   { v.mu.Lock(); defer v.mu.Unlock(); return v.term }
+func (v *fakeRaftView) IsMember(id raft.ServerID) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return !v.peerRemoved
+}
 
-func (v *view) LastIndex() uint64       { v.mu.Lock(); defer v.mu.Unlock(); return v.last }
-func (v *view) CommitIndex() uint64     { return v.LastIndex() }
-func (v *view) AppliedIndex() uint64    { return v.LastIndex() }
-func (v *view) Voters() []raft.ServerID { return []raft.ServerID{"voter"} }
-func (v *view) Leader() raft.ServerID   { return "" }
+func (v *fakeRaftView) LastIndex() uint64       { v.mu.Lock(); defer v.mu.Unlock(); return v.last }
+func (v *fakeRaftView) CommitIndex() uint64     { return v.LastIndex() }
+func (v *fakeRaftView) AppliedIndex() uint64    { return v.LastIndex() }
+func (v *fakeRaftView) Voters() []raft.ServerID { return []raft.ServerID{"voter"} }
+func (v *fakeRaftView) Leader() raft.ServerID   { return "" }
 
-// node is a port and a transport, with or without a raft.Raft on top.
-type node struct {
-	host   string
-	id     raft.ServerID
-	port   *Port
-	trans  *Transport
-	store  *slowStore
-	stable *raft.InmemStore
-	snaps  *raft.InmemSnapshotStore
-	fsm    *journal
-	raft   *raft.Raft
-	stale  chan string // what OnStaleRaft was told
-	before func() error
+// testNode is a Mux and a Transport, optionally with a raft.Raft on top.
+type testNode struct {
+	host       string
+	id         raft.ServerID
+	port       *Mux
+	trans      *Transport
+	store      *slowStore
+	stable     *raft.InmemStore
+	snaps      *raft.InmemSnapshotStore
+	fsm        *recordingFSM
+	raft       *raft.Raft
+	stale      chan string // reasons passed to OnStaleRaft
+	beforeSend func() error
 }
 
 const (
@@ -145,22 +151,22 @@ const (
 	leaseTimeout    = 350 * time.Millisecond
 )
 
-// open starts the node's port and transport.
-func (nd *node) open(t *testing.T, n *simnet.Net) {
+// open starts the node's Mux and Transport.
+func (nd *testNode) open(t *testing.T, n *simnet.Net) {
 	t.Helper()
-	nd.port = openPort(t, n, nd.host, nil)
+	nd.port = openMux(t, n, nd.host, nil)
 	for _, h := range []string{"n1", "n2", "n3"} {
-		nd.port.Book().Learn("id-"+h, Entry{Address: h + ":5626"})
+		nd.port.Registry().SetEndpoint("id-"+h, Endpoint{Address: h + ":5626"})
 	}
 	var err error
-	nd.trans, err = NewTransport(TransportConfig{Port: nd.port, ID: nd.id, Store: nd.store, BeforeSend: nd.before,
+	nd.trans, err = NewTransport(TransportConfig{Mux: nd.port, ID: nd.id, Store: nd.store, BeforeSend: nd.beforeSend,
 		ConnectTimeout: electionTimeout / 2, IOTimeout: time.Second, OnStaleRaft: func(why string) { nd.stale <- why }})
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (nd *node) close() {
+func (nd *testNode) close() {
 	if nd.raft != nil {
 		nd.raft.Shutdown().Error()
 		nd.raft = nil
@@ -169,25 +175,25 @@ func (nd *node) close() {
 	nd.port.Close()
 }
 
-func newNode(host string) *node {
-	return &node{host: host, id: raft.ServerID("id-" + host), store: &slowStore{InmemStore: raft.NewInmemStore()},
-		stable: raft.NewInmemStore(), snaps: raft.NewInmemSnapshotStore(), fsm: &journal{}, stale: make(chan string, 10)}
+func newTestNode(host string) *testNode {
+	return &testNode{host: host, id: raft.ServerID("id-" + host), store: &slowStore{InmemStore: raft.NewInmemStore()},
+		stable: raft.NewInmemStore(), snaps: raft.NewInmemSnapshotStore(), fsm: &recordingFSM{}, stale: make(chan string, 10)}
 }
 
-// pairOf gives two nodes without Raft.
-func pairOf(t *testing.T, n *simnet.Net) (*node, *node) {
+// newNodePair returns two nodes without Raft.
+func newNodePair(t *testing.T, n *simnet.Net) (*testNode, *testNode) {
 	t.Helper()
-	a, b := newNode("n1"), newNode("n2")
+	a, b := newTestNode("n1"), newTestNode("n2")
 	a.open(t, n)
 	b.open(t, n)
-	a.trans.Bind(&view{gone: true})
-	b.trans.Bind(&view{gone: true})
+	a.trans.Bind(&fakeRaftView{peerRemoved: true})
+	b.trans.Bind(&fakeRaftView{peerRemoved: true})
 	t.Cleanup(a.close)
 	t.Cleanup(b.close)
 	return a, b
 }
 
-func (nd *node) startRaft(t *testing.T) {
+func (nd *testNode) startRaft(t *testing.T) {
 	t.Helper()
 	c := raft.DefaultConfig()
 	c.LocalID = nd.id
@@ -202,19 +208,19 @@ func (nd *node) startRaft(t *testing.T) {
 	nd.trans.Bind(MemberView{nd.raft})
 }
 
-// group is three real Raft members.
-type group struct {
+// testCluster is a cluster of three real Raft members.
+type testCluster struct {
 	t     *testing.T
 	net   *simnet.Net
-	nodes []*node
+	nodes []*testNode
 }
 
-func startGroup(t *testing.T, n *simnet.Net) *group {
+func startCluster(t *testing.T, n *simnet.Net) *testCluster {
 	t.Helper()
-	g := &group{t: t, net: n}
+	g := &testCluster{t: t, net: n}
 	var servers []raft.Server
 	for _, h := range []string{"n1", "n2", "n3"} {
-		nd := newNode(h)
+		nd := newTestNode(h)
 		g.nodes = append(g.nodes, nd)
 		servers = append(servers, raft.Server{ID: nd.id, Address: raft.ServerAddress(nd.id)})
 	}
@@ -228,14 +234,14 @@ func startGroup(t *testing.T, n *simnet.Net) *group {
 	return g
 }
 
-func (g *group) close() {
+func (g *testCluster) close() {
 	for _, nd := range g.nodes {
 		nd.close()
 	}
 }
 
-// leader waits for a leader among the nodes not left out.
-func (g *group) leader(limit time.Duration, not ...*node) *node {
+// waitForLeader waits for a leader among the nodes that are not excluded.
+func (g *testCluster) waitForLeader(limit time.Duration, not ...*testNode) *testNode {
 	g.t.Helper()
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 	next:
@@ -254,7 +260,7 @@ func (g *group) leader(limit time.Duration, not ...*node) *node {
 	return nil
 }
 
-func (g *group) others(nd *node) (out []*node) {
+func (g *testCluster) others(nd *testNode) (out []*testNode) {
 	for _, o := range g.nodes {
 		if o != nd {
 			out = append(out, o)
@@ -263,8 +269,8 @@ func (g *group) others(nd *node) (out []*node) {
 	return out
 }
 
-// caughtUp waits until a node has applied s.
-func (g *group) caughtUp(nd *node, s string, limit time.Duration) time.Duration {
+// waitForApplied waits until a node has applied s.
+func (g *testCluster) waitForApplied(nd *testNode, s string, limit time.Duration) time.Duration {
 	g.t.Helper()
 	start := time.Now()
 	for time.Since(start) <= limit {
@@ -279,7 +285,7 @@ func (g *group) caughtUp(nd *node, s string, limit time.Duration) time.Duration 
 	return 0
 }
 
-func (g *group) apply(nd *node, s string) {
+func (g *testCluster) apply(nd *testNode, s string) {
 	g.t.Helper()
 	if err := nd.raft.Apply([]byte(s), time.Second).Error(); err != nil {
 		g.t.Fatal(err)

@@ -9,9 +9,8 @@ import (
 	"slices"
 )
 
-// ProtocolVersion is the version of the hello and of the protocols after it. A build supports all
-// versions from MinProtocol on, so that neighbouring releases can be in one group during an
-// upgrade.
+// ProtocolVersion is the version of the hello and of the protocols that follow it. A build supports all versions from
+// MinProtocol up, so that adjacent releases can share a cluster during a rolling upgrade.
 const (
 	ProtocolVersion = 4
 	MinProtocol     = 4
@@ -24,55 +23,56 @@ type Kind string
 const (
 	KindRaft    Kind = "raft"    // hashicorp/raft's own protocol
 	KindForward Kind = "forward" // commands for the Raft leader
-	KindEvents  Kind = "events"  // events, from a member to a sidecar that has no replica
-	KindRelay   Kind = "relay"   // a connection to a third node, which the caller does not reach
-	KindLend    Kind = "lend"    // a connection that the called node may use as if it had dialed the caller
-	KindProbe   Kind = "probe"   // asks for the identity of a node; allowed before a node has a cluster
+	KindEvents  Kind = "events"  // events from a member to a proxy
+	KindRelay   Kind = "relay"   // a tunnel to a third node that the caller cannot reach
+	KindReverse Kind = "lend"    // a connection that the callee may use as if it had dialed the caller
+	KindProbe   Kind = "probe"   // requests a node's identity; allowed before it has a cluster
 )
 
 // Hello is the first message of each side of a connection. It describes the sender.
 type Hello struct {
 	Identity
 
-	Version    int    `json:"version"`
-	MinVersion int    `json:"min_version"` // the oldest protocol version that it supports
-	Kind       Kind   `json:"kind"`
-	Target     string `json:"target"`        // ID of the node that the caller wants to reach; "" in probes by address
-	Seen       Life   `json:"seen,omitzero"` // the most progress that the sender knows of the receiver
-	Via        string `json:"via,omitempty"` // name of the node through which the caller connects; "": directly
+	Version         int         `json:"version"`
+	MinVersion      int         `json:"min_version"` // the oldest protocol version that it supports
+	Kind            Kind        `json:"kind"`
+	Target          string      `json:"target"`        // ID of the node that the caller wants to reach; empty in probes by address
+	PeerIncarnation Incarnation `json:"seen,omitzero"` // the receiver's latest progress known to the sender
+	Via             string      `json:"via,omitempty"` // name of the relay that the caller uses; empty if direct
 }
 
 // Identity identifies a node and describes it to its peers.
 type Identity struct {
-	ClusterName string   `json:"cluster_name,omitempty"` // from --cluster-name or its certificate; "" fits every name
-	ClusterID   string   `json:"cluster_id"`             // "" before the node belongs to a cluster
-	NodeID      string   `json:"node_id"`
-	Name        string   `json:"name"`
-	Address     string   `json:"address"` // advertised host:port of its peer port
-	About       About    `json:"about"`
-	Life        Life     `json:"life"`
-	Run         Run      `json:"run,omitzero"`
-	Ancestors   []string `json:"ancestors,omitempty"` // cluster IDs that ClusterID has replaced by a recovery, newest first
+	ClusterName string      `json:"cluster_name,omitempty"` // from --cluster-name or its certificate; empty matches any name
+	ClusterID   string      `json:"cluster_id"`             // "" before the node belongs to a cluster
+	NodeID      string      `json:"node_id"`
+	Name        string      `json:"name"`
+	Address     string      `json:"address"` // advertised host:port of its peer port
+	Meta        NodeMeta    `json:"about"`
+	Incarnation Incarnation `json:"life"`
+	Epoch       Epoch       `json:"run,omitzero"`
+	Ancestors   []string    `json:"ancestors,omitempty"` // cluster IDs that ClusterID replaced through recovery, newest first
 }
 
-// About is the configuration of a node, from which the Raft leader chooses its role.
-type About struct {
-	Release   string `json:"release"`             // version of the build, for people
-	Zone      string `json:"zone,omitempty"`      // nodes of one zone can fail together
-	Agent     bool   `json:"agent,omitempty"`     // it must never become a member (--member never)
-	Ephemeral bool   `json:"ephemeral,omitempty"` // its disk does not outlive the process
-	Voters    int    `json:"voters"`              // maximum number of voters, by its flags
-	Spares    int    `json:"spares"`              // number of spares, by its flags
-	Level     uint32 `json:"level"`               // the highest feature level that it knows
+// NodeMeta is the configuration of a node, from which the Raft leader chooses the node's role.
+type NodeMeta struct {
+	Release      string `json:"release"`             // human-readable build version
+	Zone         string `json:"zone,omitempty"`      // nodes in the same zone can fail together
+	Proxy        bool   `json:"agent,omitempty"`     // it must never become a member (--member never)
+	Ephemeral    bool   `json:"ephemeral,omitempty"` // its disk does not outlive the process
+	Voters       int    `json:"voters"`              // configured maximum number of voters
+	NonVoters    int    `json:"spares"`              // configured number of non-voters
+	FeatureLevel uint32 `json:"level"`               // the highest feature level that it supports
 }
 
-// Life is the progress of a node, as its disk has it or as a peer knows it (guard 15). No number
-// ever decreases, and only one process at a time has the identity.
-type Life struct {
-	Instance  string `json:"instance"`  // drawn when the process started
-	Boot      uint64 `json:"boot"`      // how often the data directory has been opened
-	Term      uint64 `json:"term"`      // Raft's
-	LastIndex uint64 `json:"last"`      // of its log
+// Incarnation identifies a node's process and its progress, either as stored on its disk or as known to a peer. It is
+// used to detect copied and rolled-back data directories: the counters never decrease, and only one process at a time
+// has a given node ID.
+type Incarnation struct {
+	Instance  string `json:"instance"`  // chosen at random when the process starts
+	BootCount uint64 `json:"boot"`      // number of times the data directory has been opened
+	Term      uint64 `json:"term"`      // current Raft term
+	LastIndex uint64 `json:"last"`      // last index of its log
 	Committed uint64 `json:"committed"` // the last index that it knows to be committed; at most LastIndex
 }
 
@@ -80,42 +80,43 @@ func (i Identity) hello(k Kind, target string) Hello {
 	return Hello{Identity: i, Version: ProtocolVersion, MinVersion: MinProtocol, Kind: k, Target: target}
 }
 
-// Code is a reason for refusing a connection.
+// Code is a reason for rejecting a connection.
 type Code string
 
-// The reasons for refusing a connection. An unknown one, of a later release, is not temporary.
+// The reasons for rejecting a connection. An unknown code from a later release is treated as permanent.
 const (
-	CodeBadHello       Code = "bad_hello"
-	CodeVersion        Code = "protocol_version"
-	CodeClusterName    Code = "cluster_name" // the two groups have different names
-	CodeNotFormed      Code = "not_formed"
-	CodeForeignCluster Code = "foreign_cluster"
-	CodeWrongTarget    Code = "wrong_target"
-	CodeSameIdentity   Code = "same_identity"
-	CodeNotServed      Code = "not_served"
-	CodeCertificate    Code = "certificate"
-	CodeTwin           Code = "twin"        // two processes of one identity
-	CodeSuperseded     Code = "superseded"  // the node has been started again since
-	CodeRolledBack     Code = "rolled_back" // the disk was rolled back
-	CodeNameInUse      Code = "name_in_use" // another live node has the name
-	CodeGroupFull      Code = "group_full"  // the group has as many sidecars as it can have
+	CodeBadHello        Code = "bad_hello"
+	CodeVersion         Code = "protocol_version"
+	CodeClusterName     Code = "cluster_name" // the two clusters have different names
+	CodeNotBootstrapped Code = "not_formed"
+	CodeForeignCluster  Code = "foreign_cluster"
+	CodeWrongTarget     Code = "wrong_target"
+	CodeSameIdentity    Code = "same_identity"
+	CodeNotServed       Code = "not_served"
+	CodeCertificate     Code = "certificate"
+	CodeDuplicateNode   Code = "twin"        // two processes have the same node ID
+	CodeSuperseded      Code = "superseded"  // the node has since been restarted
+	CodeRolledBack      Code = "rolled_back" // the disk was rolled back
+	CodeNameInUse       Code = "name_in_use" // another live node has the name
+	CodeClusterFull     Code = "group_full"  // the cluster has reached its maximum number of nodes
 )
 
-// isTemporary reports whether a refusal ends by itself: the node is starting, stopping or has moved.
+// isTemporary reports whether a rejection resolves by itself because the node is starting, is stopping or has moved.
 func (c Code) isTemporary() bool {
-	return c == CodeWrongTarget || c == CodeNotFormed || c == CodeNotServed
+	return c == CodeWrongTarget || c == CodeNotBootstrapped || c == CodeNotServed
 }
 
-// answer is the responder's reply to a hello.
-type answer struct {
+// helloResponse is the response to a hello.
+type helloResponse struct {
 	OK      bool   `json:"ok"`
 	Code    Code   `json:"code,omitempty"`
 	Message string `json:"message,omitempty"`
 	Hello   Hello  `json:"hello"`
 }
 
-// refusal returns why the node own refuses the hello of a caller; "" if it accepts the hello.
-func refusal(own Identity, h Hello) (Code, string) {
+// validateHello returns the reason why the node self rejects a caller's hello, or an empty code if it accepts the
+// hello.
+func validateHello(self Identity, h Hello) (Code, string) {
 	if h.MinVersion == 0 {
 		h.MinVersion = h.Version // not set: the caller supports only this version
 	}
@@ -124,73 +125,73 @@ func refusal(own Identity, h Hello) (Code, string) {
 		return CodeVersion,
 			fmt.Sprintf(
 				"the caller (release %q) speaks peer protocols %d to %d, node %s (release %q) speaks %d to %d: upgrade the older one, one release at a time",
-				h.About.Release, h.MinVersion, h.Version, own.NodeID, own.About.Release, MinProtocol, ProtocolVersion)
-	case isNamedOtherwise(own, h.Identity):
-		return CodeClusterName, otherName(h.Identity, own)
+				h.Meta.Release, h.MinVersion, h.Version, self.NodeID, self.Meta.Release, MinProtocol, ProtocolVersion)
+	case clusterNamesDiffer(self, h.Identity):
+		return CodeClusterName, clusterNameMessage(h.Identity, self)
 	case h.Kind == KindProbe:
 		return "", ""
-	case !slices.Contains([]Kind{KindRaft, KindForward, KindEvents, KindRelay, KindLend}, h.Kind):
+	case !slices.Contains([]Kind{KindRaft, KindForward, KindEvents, KindRelay, KindReverse}, h.Kind):
 		return CodeBadHello, fmt.Sprintf("unknown kind of connection %q: is the caller a newer release?", h.Kind)
 	case h.NodeID == "":
 		return CodeBadHello, "the caller gave no node ID: is it a sidelock peer?"
-	case own.ClusterID == "":
-		return CodeNotFormed, fmt.Sprintf("node %s belongs to no cluster yet: try again when it has joined", own.NodeID)
-	case h.ClusterID != own.ClusterID:
-		return CodeForeignCluster, foreign(h.Identity, own)
-	case own.Run.Led && h.Run.Led && own.Run.IsOther(h.Run):
-		return CodeTwin, fromCopy(h)
-	case h.Target != own.NodeID:
-		return CodeWrongTarget, wrongTarget(h.Target, own)
-	case h.NodeID == own.NodeID:
+	case self.ClusterID == "":
+		return CodeNotBootstrapped, fmt.Sprintf("node %s belongs to no cluster yet: try again when it has joined", self.NodeID)
+	case h.ClusterID != self.ClusterID:
+		return CodeForeignCluster, foreignClusterMessage(h.Identity, self)
+	case self.Epoch.HasLeader && h.Epoch.HasLeader && self.Epoch.Differs(h.Epoch):
+		return CodeDuplicateNode, clonedClusterMessage(h)
+	case h.Target != self.NodeID:
+		return CodeWrongTarget, wrongTargetMessage(h.Target, self)
+	case h.NodeID == self.NodeID:
 		return CodeSameIdentity,
 			fmt.Sprintf(
 				"the caller has the identity of this node, %s: do two processes use copies of one data directory? Stop one of them",
-				own.NodeID)
+				self.NodeID)
 	}
 	return "", ""
 }
 
-// isNamedOtherwise reports whether two nodes belong to groups of different names. A node without a name
-// fits every name, so that a running group can get one, one sidecar at a time.
-func isNamedOtherwise(a, b Identity) bool {
+// clusterNamesDiffer reports whether two nodes belong to clusters with different names. A node without a cluster name
+// matches any name, so that a running cluster can be given a name one node at a time.
+func clusterNamesDiffer(a, b Identity) bool {
 	return a.ClusterName != "" && b.ClusterName != "" && a.ClusterName != b.ClusterName
 }
 
-func otherName(a, b Identity) string {
+func clusterNameMessage(a, b Identity) string {
 	return fmt.Sprintf(
 		"%s is of the cluster named %q, and %s of %q: correct --join, or give both the same --cluster-name",
 		a.label(), a.ClusterName, b.label(), b.ClusterName)
 }
 
-func wrongTarget(target string, there Identity) string {
+func wrongTargetMessage(target string, remote Identity) string {
 	return fmt.Sprintf("node %s was called, but %s is at this address now: wait until the other one has been found again",
-		target, there.label())
+		target, remote.label())
 }
 
-// writeFrame writes v as JSON, after its length.
+// writeFrame writes v as length-prefixed JSON.
 func writeFrame(w io.Writer, v any) error {
 	body, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	if len(body) > MaxHello {
-		return fmt.Errorf("hello of %d bytes is over the limit of %d: shorten --name or --advertise", len(body), MaxHello)
+	if len(body) > MaxHelloBytes {
+		return fmt.Errorf("hello of %d bytes is over the limit of %d: shorten --name or --advertise", len(body), MaxHelloBytes)
 	}
-	// One write, so that it travels as one packet.
+	// Use a single write so that the frame travels in one packet.
 	_, err = w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...))
 	return err
 }
 
-// readFrame reads what writeFrame wrote, and no byte after it.
+// readFrame reads a frame written by writeFrame. It does not read past the end of the frame.
 func readFrame(r io.Reader, v any) error {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return err
 	}
 	size := binary.BigEndian.Uint32(head[:])
-	if size > MaxHello {
+	if size > MaxHelloBytes {
 		return &frameError{fmt.Sprintf("a hello of %d bytes is over the limit of %d: is the other side a sidelock peer port?",
-			size, MaxHello)}
+			size, MaxHelloBytes)}
 	}
 	body := make([]byte, size)
 	if _, err := io.ReadFull(r, body); err != nil {

@@ -16,22 +16,22 @@ var (
 	errSuperseded = errors.New("superseded by a later request of the same leader")
 )
 
-// inbox passes the requests of peers to Raft, with the guards that they need. sender is the other
-// half of a Transport.
+// inbox is the receiving half of a Transport. It passes requests from peers to Raft and applies the necessary
+// workarounds. See sender for the other half.
 type inbox struct {
-	ctx        context.Context
-	cfg        TransportConfig
-	received   <-chan raft.RPC // from the inner transport
-	consumer   chan raft.RPC   // to Raft's main thread
-	raftView   func() RaftView // returns nil before Transport.Bind
-	leaderGone func() bool
-	bound      chan struct{} // Transport.Bind was called
-	storeBusy  chan struct{} // a StoreLogs has begun
-	arrived    atomic.Int64  // bytes of the snapshot that is being installed
-	work       sync.WaitGroup
+	ctx           context.Context
+	cfg           TransportConfig
+	received      <-chan raft.RPC // from the inner transport
+	consumer      chan raft.RPC   // to Raft's main thread
+	raftView      func() RaftView // returns nil before Transport.Bind
+	leaderDown    func() bool
+	bound         chan struct{} // signaled by Transport.Bind
+	storeBusy     chan struct{} // signaled when a StoreLogs call starts
+	snapshotBytes atomic.Int64  // bytes received of the snapshot being installed
+	wg            sync.WaitGroup
 }
 
-// start begins to receive requests, until ctx ends.
+// start receives requests in the background until ctx is canceled.
 func (in *inbox) start() {
 	in.cfg.Store.OnBusy(func() {
 		select {
@@ -39,15 +39,15 @@ func (in *inbox) start() {
 		default:
 		}
 	})
-	in.work.Go(in.pump)
+	in.wg.Go(in.dispatchLoop)
 }
 
-// pump passes requests to Raft's main thread, in order. Requests wait until Bind has been called,
-// because the guards need to ask raft. They also wait while a snapshot is being installed, because
-// later requests depend on its outcome.
-func (in *inbox) pump() {
-	var q queue
-	var installed chan struct{} // closed when the current snapshot request is finished; nil: there is none
+// dispatchLoop passes requests to Raft's main thread in order. Requests are held until Bind has been called, because
+// the workarounds need raft's state. They are also held while a snapshot is being installed, because later requests
+// depend on its outcome.
+func (in *inbox) dispatchLoop() {
+	var q rpcQueue
+	var installed chan struct{} // closed when the current snapshot request finishes; nil if there is none
 	for {
 		var out chan raft.RPC
 		var head raft.RPC
@@ -55,21 +55,21 @@ func (in *inbox) pump() {
 			if head = q[0]; isSnapshot(head) {
 				q = q[1:]
 				installed = make(chan struct{})
-				in.work.Go(func() {
+				in.wg.Go(func() {
 					defer close(installed)
-					in.install(head)
+					in.installSnapshot(head)
 				})
 				continue
 			}
-			out, head.Command = in.consumer, in.adapt(head.Command)
+			out, head.Command = in.consumer, in.rewriteRequest(head.Command)
 		}
 		select {
 		case rpc := <-in.received:
-			in.hear(rpc.Command)
+			in.observeClusterTime(rpc.Command)
 			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from IsReplaying
 				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.cfg.Replaying != nil && in.cfg.Replaying()}, nil)
-			} else if !in.answerBusy(rpc) {
-				q.add(in.afterSync(rpc))
+			} else if !in.respondWhileBusy(rpc) {
+				q.add(in.respondAfterSync(rpc))
 			}
 		case out <- head:
 			q[0] = raft.RPC{}
@@ -78,9 +78,9 @@ func (in *inbox) pump() {
 		case <-installed:
 			installed = nil
 		case <-in.storeBusy:
-			q.sweep(in.answerBusy)
+			q.removeFunc(in.respondWhileBusy)
 		case <-in.ctx.Done():
-			q.sweep(func(rpc raft.RPC) bool {
+			q.removeFunc(func(rpc raft.RPC) bool {
 				rpc.Respond(nil, raft.ErrTransportShutdown)
 				return true
 			})
@@ -89,9 +89,9 @@ func (in *inbox) pump() {
 	}
 }
 
-// hear reports the cluster time of a Raft leader, which an AppendEntries carries. A snapshot carries
-// none, but it also shows that there is a new term.
-func (in *inbox) hear(command any) {
+// observeClusterTime reports the Raft leader's cluster time, which is carried by AppendEntries. A snapshot carries no
+// time, but it can also reveal a new term.
+func (in *inbox) observeClusterTime(command any) {
 	if in.cfg.OnClusterTime == nil {
 		return
 	}
@@ -104,10 +104,10 @@ func (in *inbox) hear(command any) {
 	}
 }
 
-// afterSync returns the request with an answer that waits until this node has the entries on disk.
-// Only a former Raft leader can have some that are not: those that it has written itself, and whose
-// sync had not ended (see syncsLater in package replica). raft would acknowledge them at once.
-func (in *inbox) afterSync(rpc raft.RPC) raft.RPC {
+// respondAfterSync returns rpc with its response delayed until the entries are durable on this node. Only a former
+// Raft leader can have entries that are not: those that it wrote itself and whose sync has not finished (see
+// canSyncAsync in package replica). Raft would acknowledge them immediately.
+func (in *inbox) respondAfterSync(rpc raft.RPC) raft.RPC {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok || len(req.Entries) == 0 {
 		return rpc
@@ -116,45 +116,45 @@ func (in *inbox) afterSync(rpc raft.RPC) raft.RPC {
 	if last <= in.cfg.Store.Durable() {
 		return rpc
 	}
-	back, answer := make(chan raft.RPCResponse, 1), rpc.RespChan
-	rpc.RespChan = back
-	in.work.Go(func() {
+	raftResp, respCh := make(chan raft.RPCResponse, 1), rpc.RespChan
+	rpc.RespChan = raftResp
+	in.wg.Go(func() {
 		select {
-		case r := <-back:
+		case r := <-raftResp:
 			if err := in.cfg.Store.AwaitDurable(last); err != nil {
 				r = raft.RPCResponse{Error: err}
 			}
-			answer <- r
+			respCh <- r
 		case <-in.ctx.Done():
-			answer <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
+			respCh <- raft.RPCResponse{Error: raft.ErrTransportShutdown}
 		}
 	})
 	return rpc
 }
 
-// adapt returns the command as Raft's main thread should see it. Raft may process the command much
-// later, after it has written other entries. The result must be correct then, too.
-func (in *inbox) adapt(command any) any {
+// rewriteRequest returns the command as Raft's main thread should see it. Raft may process the command much later,
+// after writing other entries, and the result must still be correct then.
+func (in *inbox) rewriteRequest(command any) any {
 	view := in.raftView()
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
-		return skipCommitted(req, committed(view))
+		return skipCommitted(req, knownCommitIndex(view))
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
-		return fromVoter(command, view, in.leaderGone())
+		return rewriteVoteRequest(command, view, in.leaderDown())
 	}
 	return command
 }
 
-// queue holds the requests that wait for Raft's main thread, oldest first.
-type queue []raft.RPC
+// rpcQueue holds the requests that are waiting for Raft's main thread, oldest first.
+type rpcQueue []raft.RPC
 
-// add appends a request. A leader sends its peer one heartbeat and one other AppendEntries at a
-// time. So the sender has given up an older request of the same kind that still waits, and add
-// answers that with an error. This frees its connection, and requests do not accumulate while the
-// disk hangs. Only SendCommit can replace a request that is still wanted, which the leader repeats.
-func (q *queue) add(rpc raft.RPC) {
+// add appends a request. A leader has at most one heartbeat and one other AppendEntries in flight per peer, so if an
+// older request of the same kind is still queued, its sender has given up on it and add fails it with an error. This
+// frees its connection and keeps requests from accumulating while the disk hangs. Only SendCommit can displace a
+// request that is still wanted, and the leader retries that request.
+func (q *rpcQueue) add(rpc raft.RPC) {
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-		q.sweep(func(old raft.RPC) bool {
+		q.removeFunc(func(old raft.RPC) bool {
 			o, ok := old.Command.(*raft.AppendEntriesRequest)
 			same := ok && o.Term == req.Term && string(o.ID) == string(req.ID) && isHeartbeat(o) == isHeartbeat(req)
 			if same {
@@ -171,9 +171,9 @@ func (q *queue) add(rpc raft.RPC) {
 	*q = append(*q, rpc)
 }
 
-// sweep removes the requests for which done reports true.
-func (q *queue) sweep(done func(raft.RPC) bool) {
-	kept := make(queue, 0, len(*q))
+// removeFunc removes the requests for which done returns true.
+func (q *rpcQueue) removeFunc(done func(raft.RPC) bool) {
+	kept := make(rpcQueue, 0, len(*q))
 	for _, rpc := range *q {
 		if !done(rpc) {
 			kept = append(kept, rpc)
@@ -187,64 +187,61 @@ func isSnapshot(rpc raft.RPC) bool {
 	return ok
 }
 
-// fromVoter returns a vote request that raft decides by term and log alone (guard 18).
+// rewriteVoteRequest returns a vote request that raft decides on term and log alone.
 //
-// hashicorp/raft refuses a candidate that is no voter in its own latest configuration. But a voter
-// that was disconnected may lack the latest configuration. It would refuse a spare that has become
-// a voter since, although the spare's log is longer. Two of three voters could then never elect a
-// leader. In the Raft paper (section 6) a server votes whatever its own configuration is. A removed
-// voter does no harm: it lacks entries that a majority has, and pre-vote keeps it from raising the
-// term.
+// hashicorp/raft rejects a candidate that is not a voter in the receiver's latest configuration. But a voter that was
+// disconnected may not have the latest configuration, and would reject a non-voter that has since been promoted even
+// though the candidate's log is longer. Two of three voters could then never elect a leader. In the Raft paper
+// (section 6), a server votes regardless of its own configuration. A removed voter does no harm: it is missing
+// entries that a quorum has, and pre-vote keeps it from raising the term.
 //
-// raft also refuses every candidate while it knows a leader. If leaderGone is set, that leader does
-// not count.
-func fromVoter(command any, view RaftView, leaderGone bool) any {
+// Raft also rejects every candidate while it has a leader. If leaderDown is set, that leader is disregarded.
+func rewriteVoteRequest(command any, view RaftView, leaderDown bool) any {
 	switch req := command.(type) {
 	case *raft.RequestVoteRequest:
-		anybody := *req
-		anybody.ID = nil // raft does not look the candidate up then
-		anybody.LeadershipTransfer = req.LeadershipTransfer || leaderGone
-		return &anybody
+		rewritten := *req
+		rewritten.ID = nil // without an ID, raft does not look up the candidate
+		rewritten.LeadershipTransfer = req.LeadershipTransfer || leaderDown
+		return &rewritten
 	case *raft.RequestPreVoteRequest:
 		voters := view.Voters()
 		if len(voters) == 0 {
 			return command
 		}
-		anybody := *req
-		anybody.ID = []byte(voters[0]) // raft always looks this ID up; the address identifies the candidate
-		if leaderGone {
-			anybody.Addr = []byte(view.Leader()) // raft never refuses the leader, and does not store a pre-vote
+		rewritten := *req
+		rewritten.ID = []byte(voters[0]) // raft always looks up this ID; the address identifies the candidate
+		if leaderDown {
+			rewritten.Addr = []byte(view.Leader()) // raft never rejects the leader and does not store a pre-vote
 		}
-		return &anybody
+		return &rewritten
 	}
 	return command
 }
 
-// answerBusy answers a heartbeat in place of Raft's main thread while that is inside StoreLogs. It
-// reports whether it answered. Without it, a leader would lose contact with a follower on a slow
-// disk.
+// respondWhileBusy responds to a heartbeat on behalf of Raft's main thread while that thread is in StoreLogs, and
+// reports whether it did. Without it, a leader would lose contact with a follower that has a slow disk.
 //
-// The answer confirms a leader as well as an answer of the main thread. Only the main thread
-// changes term and state, and this node grants no vote while the main thread is busy. If the same
-// StoreLogs ran before and after answerBusy read term and state, they did not change in between.
-// The answer acknowledges no entry.
+// The response confirms leadership just as well as one from the main thread. Only the main thread changes term and
+// state, and this node grants no vote while the main thread is busy. If the same StoreLogs call is running before and
+// after respondWhileBusy reads term and state, they cannot have changed in between. The response does not acknowledge
+// any entry.
 //
-// After StoreStallLimit the disk counts as hung, and answerBusy stops answering. Otherwise two hung
-// followers could keep a leader that can never commit.
-func (in *inbox) answerBusy(rpc raft.RPC) bool {
+// After StoreStallTimeout the disk is considered hung and respondWhileBusy stops responding. Otherwise two hung
+// followers could keep a leader in office that can never commit.
+func (in *inbox) respondWhileBusy(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	view := in.raftView()
 	if !ok || view == nil || in.cfg.Store == nil || !isHeartbeat(req) {
 		return false
 	}
-	epoch, since, busy := in.cfg.Store.Busy()
-	if !busy || time.Since(since) > StoreStallLimit {
+	writeID, since, busy := in.cfg.Store.Busy()
+	if !busy || time.Since(since) > StoreStallTimeout {
 		return false
 	}
 	if view.State() != raft.Follower || view.CurrentTerm() != req.Term {
 		return false
 	}
-	if now, _, still := in.cfg.Store.Busy(); !still || now != epoch {
+	if currentID, _, stillBusy := in.cfg.Store.Busy(); !stillBusy || currentID != writeID {
 		return false
 	}
 	rpc.Respond(&raft.AppendEntriesResponse{

@@ -4,86 +4,82 @@ import "time"
 
 // Limits of the peer port.
 const (
-	MaxHello = 4 << 10 // the maximum size of a hello or of its answer, in bytes
-	// HelloTimeout limits how long a port waits for a hello, and a dialer for the answer.
+	MaxHelloBytes = 4 << 10 // maximum size of a hello or its response
+	// HelloTimeout limits how long the listener waits for a hello and the dialer waits for the response.
 	HelloTimeout = 2 * time.Second
-	// DefaultMaxConns is the default of Config.MaxConns, the maximum number of accepted
-	// connections. A port closes further ones at once.
+	// DefaultMaxConns is the default for Config.MaxConns, the maximum number of accepted connections. Further
+	// connections are closed immediately.
 	DefaultMaxConns = 1024
-	// DefaultMaxPendingHellos is the default of Config.MaxPendingHellos, the maximum number of
-	// accepted connections without a complete hello. It keeps silent callers from using up the
-	// port.
+	// DefaultMaxPendingHellos is the default for Config.MaxPendingHellos, the maximum number of accepted connections
+	// that have not completed their hello. It keeps callers that send nothing from using up all connections.
 	DefaultMaxPendingHellos = 128
-	MaxBook                 = 4096 // the maximum number of nodes in a Book
+	MaxRegistrySize         = 4096 // maximum number of nodes in a Registry
 
-	// lookupPatience is how long a dial waits for a new answer of DNS if there is an earlier one.
-	lookupPatience = 100 * time.Millisecond
-	// nextAddress is the pause before a dial also tries the next address of a host (RFC 8305).
-	nextAddress = 300 * time.Millisecond
-	// borrowAfter is how long a node may take to accept a connection before one that it has lent is tried too. It
-	// is the delay that RFC 8305 recommends for a second way to connect.
-	borrowAfter = 250 * time.Millisecond
-	lendAgain   = time.Second // the pause before a node is dialed again that took no lent connection
-	lendFor     = time.Minute // how long a lent connection waits for its use
-	// blockedAfter is how long a living node takes no connections until Book.Blocked has it. One that ends is
-	// known to be dead sooner.
-	blockedAfter = 5 * time.Second
+	// staleLookupTimeout is how long a dial waits for a new DNS response before it uses the previous one.
+	staleLookupTimeout = 100 * time.Millisecond
+	// fallbackDelay is how long a dial waits before it also tries the next address of a host (RFC 8305).
+	fallbackDelay = 300 * time.Millisecond
+	// reverseConnDelay is how long a dial may take before a reverse connection is tried as well. It is the connection
+	// attempt delay recommended by RFC 8305.
+	reverseConnDelay   = 250 * time.Millisecond
+	reverseConnBackoff = time.Second // delay after a failed attempt to offer a reverse connection
+	reverseConnTTL     = time.Minute // how long an unused reverse connection stays open
+	// blockedTimeout is how long dials to a live node must fail before Registry.BlockedAddresses reports it. A node
+	// that exits is known to be down sooner than that.
+	blockedTimeout = 5 * time.Second
 
-	// lingerTimeout limits how long a port reads after a bad hello, so that the other side can
-	// receive the answer.
+	// lingerTimeout limits how long Linger reads after a bad hello so that the other side can receive the response.
 	lingerTimeout = 200 * time.Millisecond
-	// lingerBytes limits how much it reads: a chain of certificates and a hello.
+	// lingerBytes limits how much Linger reads. It allows for a certificate chain and a hello.
 	lingerBytes = 64 << 10
-	// acceptPause is the pause after a failed Accept, for example without free file descriptors.
-	acceptPause = 50 * time.Millisecond
-	// refusalEvery is the least time between two warnings that the same node is refused.
-	refusalEvery = 10 * time.Minute
+	// acceptBackoff is the delay after a failed Accept, for example when file descriptors have run out.
+	acceptBackoff = 50 * time.Millisecond
+	// rejectionLogInterval is the minimum time between two warnings about rejecting the same node.
+	rejectionLogInterval = 10 * time.Minute
 )
 
 // Limits of the Raft transport.
 const (
-	// DefaultConnectTimeout limits connecting to a peer. The kernel repeats a lost first packet
-	// only after 1 s. If that is too late, set TransportConfig.ConnectTimeout to half the election
-	// timeout. The hello has a separate limit, HelloTimeout, because a machine that is short of CPU
-	// time needs longer. With one short limit for both, it would start again forever.
+	// DefaultConnectTimeout limits connecting to a peer. The kernel retransmits a lost SYN only after 1 s; if that is
+	// too late, set TransportConfig.ConnectTimeout to half the election timeout. The hello has its own HelloTimeout
+	// because it takes longer on a CPU-starved machine, which would retry forever if one short timeout covered both.
 	DefaultConnectTimeout = time.Second
-	// DefaultIOTimeout limits one request and its answer. A large request gets additional time: as
-	// long as it takes over SlowestLink.
+	// DefaultIOTimeout limits one request and its response. A large request is additionally allowed its transfer time
+	// at MinBandwidth.
 	DefaultIOTimeout = 2 * time.Second
-	// SlowestLink is the lowest supported rate of a link between members, in bytes per second: 1
-	// Mbit/s. The log and snapshots are sent over it.
-	SlowestLink = 1_000_000 / 8
+	// MinBandwidth is the lowest supported bandwidth between members, in bytes per second (1 Mbit/s). The log and
+	// snapshots must be transferable at this rate.
+	MinBandwidth = 1_000_000 / 8
 	// MaxAppendBytes is the maximum size of the entries in one AppendEntries. A single entry may be
 	// larger.
 	MaxAppendBytes = 256 << 10
-	maxPool        = 3 // how many idle connections are kept for each peer
-	// StoreStallLimit is how long one StoreLogs may last before this node stops answering heartbeats
-	// in its place and, as a leader, stops sending AppendEntries: another node must be able to win
-	// an election.
-	StoreStallLimit = 5 * time.Second
-	// CommitStallLimit is how long a Raft leader may commit nothing before it lets another voter lead. A
-	// follower's disk may take StoreStallLimit, and its answer DefaultIOTimeout.
-	CommitStallLimit = StoreStallLimit + DefaultIOTimeout
-	// asideFor is how long it then neither sends heartbeats nor asks for votes. The others need that long
-	// to elect a leader with slow disks.
-	asideFor = 10 * time.Second
-	// contactLimit is how long after its last answer a voter counts as alive.
-	contactLimit = 2 * time.Second
-	// lackingLimit is how long the log is kept for a peer that acknowledges no entries: see
-	// sender.Lacking.
-	lackingLimit = 30 * time.Second
-	// RetryPause is the first pause between two tries of an AppendEntries that carries the log, or of
-	// a snapshot. Each further pause is twice as long, up to MaxRetryPause. So a member that is back
-	// soon gets the log, and one that is gone costs the leader four dials a second.
-	RetryPause    = 25 * time.Millisecond
-	MaxRetryPause = 250 * time.Millisecond
-	// dyingPause lies between the first two dials of a leader that has closed its
-	// connections. Each further pause is twice as long.
-	dyingPause    = 2 * time.Millisecond
-	MaxQueuedRPCs = 256             // the maximum number of requests that wait for Raft's main thread
-	inIdleLimit   = 5 * time.Minute // how long an accepted Raft connection may be idle
-	// stallLimit is how long a request that has begun may make no progress, on either side. Raft's
-	// main thread waits for the data of a snapshot, and a sender that has vanished must not block
-	// it.
-	stallLimit = 10 * time.Second
+	maxPool        = 3 // maximum number of idle connections per peer
+	// StoreStallTimeout is how long one StoreLogs call may run before this node stops responding to heartbeats on
+	// behalf of Raft's main thread and, if it is the leader, stops sending AppendEntries. This allows another node to
+	// win an election.
+	StoreStallTimeout = 5 * time.Second
+	// CommitStallTimeout is how long a Raft leader may fail to commit before it yields to another voter. It allows
+	// StoreStallTimeout for a follower's disk and DefaultIOTimeout for its response.
+	CommitStallTimeout = StoreStallTimeout + DefaultIOTimeout
+	// stepDownInterval is how long a stalled leader neither sends heartbeats nor requests votes. The other voters
+	// need that long to elect a leader if their disks are slow.
+	stepDownInterval = 10 * time.Second
+	// contactTimeout is how long a voter counts as alive after its last response.
+	contactTimeout = 2 * time.Second
+	// catchUpTimeout is how long the log is retained for a peer that acknowledges no entries. See
+	// sender.MinNeededIndex.
+	catchUpTimeout = 30 * time.Second
+	// RetryBackoff is the initial delay between attempts to send log entries or a snapshot. It doubles up to
+	// MaxRetryBackoff, so a member that returns receives the log quickly, and one that stays down costs the leader
+	// four dials a second.
+	RetryBackoff    = 25 * time.Millisecond
+	MaxRetryBackoff = 250 * time.Millisecond
+	// leaderCheckBackoff is the initial delay between dials to a leader that has closed its connections. It doubles
+	// after each attempt.
+	leaderCheckBackoff = 2 * time.Millisecond
+	MaxQueuedRPCs      = 256             // maximum number of requests waiting for Raft's main thread
+	inboundIdleTimeout = 5 * time.Minute // how long an accepted Raft connection may be idle
+	// progressTimeout is how long a request in flight may make no progress, on either side. Raft's main thread waits
+	// for snapshot data, and a sender that has disappeared must not block it.
+	progressTimeout = 10 * time.Second
 )

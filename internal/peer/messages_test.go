@@ -7,5 +7,5 @@ import (
 )
 
 func TestMessages_Format_IsUnchanged(t *testing.T) {
-	golden.Messages(t, Hello{}, answer{}, onward{})
+	golden.Messages(t, Hello{}, helloResponse{}, relayRequest{})
 }

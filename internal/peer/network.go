@@ -11,33 +11,32 @@ import (
 	"github.com/sidelock/sidelock/internal/discover"
 )
 
-// Network listens and dials for a Port. Connections must support deadlines. Both methods are safe
-// for concurrent use.
+// Network listens and dials for a Mux. Connections must support deadlines. Both methods must be safe for concurrent
+// use.
 type Network interface {
 	// Listen listens at host:port; port 0 lets the system choose.
 	Listen(addr string) (net.Listener, error)
-	// Dial connects to host:port within ctx. It must return at once if the connection is refused.
+	// Dial connects to host:port, honoring ctx. It must return immediately if the connection is refused.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TCP is the real network. The zero value is ready for use. It remembers where host names have led.
+// TCP is the real Network. It caches the results of host name lookups. The zero value is ready to use.
 type TCP struct {
-	mu    sync.Mutex
-	names map[string]*lookup // the latest, by host:port
+	mu      sync.Mutex
+	lookups map[string]*dnsLookup // latest lookup for each host:port
 }
 
-// lookup is a lookup of a host name. The dials that need it at the same time share it.
-type lookup struct {
-	before []string      // what earlier ones have found
-	done   chan struct{} // closed when the fields below are valid
-	found  []string
-	err    error
+// dnsLookup is one lookup of a host name, shared by concurrent dials.
+type dnsLookup struct {
+	previous []string      // result of earlier lookups
+	done     chan struct{} // closed when the fields below are valid
+	addrs    []string
+	err      error
 }
 
 var _ Network = (*TCP)(nil)
 
-// tcpKeepAlive detects a peer whose machine is gone, on connections without a deadline, after 5 +
-// 3×2 s.
+// tcpKeepAlive detects a dead peer machine after 5 + 3×2 s on connections that have no deadline.
 var tcpKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 
 func (*TCP) Listen(addr string) (net.Listener, error) {
@@ -55,58 +54,58 @@ func ListenNetwork(addr string) string {
 }
 
 func (t *TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: tcpKeepAlive, Control: limitSegments}
+	d := net.Dialer{KeepAliveConfig: tcpKeepAlive, Control: limitSegmentSize}
 	dial := func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	if _, err := netip.ParseAddrPort(addr); err == nil {
 		return dial(ctx, addr)
 	}
-	addrs, err := t.lookUp(ctx, addr, net.DefaultResolver)
+	addrs, err := t.resolve(ctx, addr, net.DefaultResolver)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	return dialFirst(ctx, addrs, dial)
 }
 
-// lookUp returns the addresses of a host name. A lookup may take longer than a dial: it then goes on in the
-// background. Meanwhile, or if no DNS server answers, the last answer counts.
-func (t *TCP) lookUp(ctx context.Context, addr string, r discover.Resolver) ([]string, error) {
-	l := t.lookup(addr, r)
-	var late <-chan time.Time
-	if len(l.before) > 0 {
-		late = time.After(lookupPatience)
+// resolve returns the addresses of a host name. A lookup that outlasts the dial continues in the background. In the
+// meantime, or if no DNS server responds, the previous result is used.
+func (t *TCP) resolve(ctx context.Context, addr string, r discover.Resolver) ([]string, error) {
+	l := t.startLookup(addr, r)
+	var useStale <-chan time.Time
+	if len(l.previous) > 0 {
+		useStale = time.After(staleLookupTimeout)
 	}
 	select {
 	case <-l.done:
-		return l.found, l.err
-	case <-late:
-		return l.before, nil
+		return l.addrs, l.err
+	case <-useStale:
+		return l.previous, nil
 	case <-ctx.Done():
 		return nil, &net.DNSError{Err: "no answer yet", Name: addr, IsTimeout: true}
 	}
 }
 
-// lookup returns the lookup of a host name that is under way, or starts one.
-func (t *TCP) lookup(addr string, r discover.Resolver) *lookup {
+// startLookup starts a lookup of a host name, or returns the one that is already in progress.
+func (t *TCP) startLookup(addr string, r discover.Resolver) *dnsLookup {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	next := &lookup{done: make(chan struct{})}
-	if last := t.names[addr]; last != nil {
+	next := &dnsLookup{done: make(chan struct{})}
+	if last := t.lookups[addr]; last != nil {
 		select {
 		case <-last.done:
-			next.before = last.found
+			next.previous = last.addrs
 		default:
 			return last
 		}
 	}
-	if t.names == nil || len(t.names) >= MaxBook {
-		t.names = map[string]*lookup{}
+	if t.lookups == nil || len(t.lookups) >= MaxRegistrySize {
+		t.lookups = map[string]*dnsLookup{}
 	}
-	t.names[addr] = next
+	t.lookups[addr] = next
 	go next.run(addr, r)
 	return next
 }
 
-func (l *lookup) run(addr string, r discover.Resolver) {
+func (l *dnsLookup) run(addr string, r discover.Resolver) {
 	defer close(l.done)
 	f, err := discover.Parse([]string{"dns:" + addr})
 	if err != nil {
@@ -114,17 +113,17 @@ func (l *lookup) run(addr string, r discover.Resolver) {
 		return
 	}
 	f.Resolver = r
-	found, faults := f.Find(context.Background())
-	if l.found = found; len(found) == 0 {
-		l.found = l.before
+	found, errs := f.Find(context.Background())
+	if l.addrs = found; len(found) == 0 {
+		l.addrs = l.previous
 	}
-	if len(l.found) == 0 {
-		l.err = errors.Join(faults...)
+	if len(l.addrs) == 0 {
+		l.err = errors.Join(errs...)
 	}
 }
 
-// dialFirst dials the addresses of one host, and returns the first connection. It tries the next address
-// after nextAddress, or when one has failed, and sooner if ctx leaves less time for each.
+// dialFirst dials the addresses of one host and returns the first connection to succeed. It tries the next address
+// when a dial fails or after fallbackDelay, or sooner if the deadline of ctx leaves less time per address.
 func dialFirst(ctx context.Context, addrs []string,
 	dial func(context.Context, string) (net.Conn, error)) (net.Conn, error) {
 	type result struct {
@@ -133,9 +132,9 @@ func dialFirst(ctx context.Context, addrs []string,
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	pause := nextAddress
+	delay := fallbackDelay
 	if deadline, has := ctx.Deadline(); has {
-		pause = min(pause, time.Until(deadline)/time.Duration(len(addrs)))
+		delay = min(delay, time.Until(deadline)/time.Duration(len(addrs)))
 	}
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
@@ -143,58 +142,57 @@ func dialFirst(ctx context.Context, addrs []string,
 		conn, err := dial(ctx, addr)
 		select {
 		case results <- result{conn, err}:
-		case <-returned: // not when ctx ends: dialFirst waits for each result
+		case <-returned: // not ctx.Done, because dialFirst waits for every result
 			if err == nil {
 				conn.Close()
 			}
 		}
 	}
-	var failed error
-	for open := 0; open+len(addrs) > 0; {
+	var errs error
+	for pending := 0; pending+len(addrs) > 0; {
 		var next <-chan time.Time
 		if len(addrs) > 0 {
 			go start(addrs[0])
-			addrs, open, next = addrs[1:], open+1, time.After(pause)
+			addrs, pending, next = addrs[1:], pending+1, time.After(delay)
 		}
 		select {
 		case r := <-results:
 			if r.err == nil {
 				return r.conn, nil
 			}
-			open, failed = open-1, errors.Join(failed, r.err)
+			pending, errs = pending-1, errors.Join(errs, r.err)
 		case <-next:
 		}
 	}
-	return nil, failed
+	return nil, errs
 }
 
-// Closed is the network of a group of one that no other node may join. It opens no port and makes
-// no connection.
-type Closed struct{}
+// DisabledNetwork is the Network of a single-node cluster that no other node may join. It opens no port and makes no
+// connections.
+type DisabledNetwork struct{}
 
-var _ Network = Closed{}
+var _ Network = DisabledNetwork{}
 
-// Listen implements Network. Accept of the listener returns only when it is closed; its address is
-// addr.
-func (Closed) Listen(addr string) (net.Listener, error) {
-	return &closedPort{addr: closedAddr(addr), closed: make(chan struct{})}, nil
+// Listen implements Network. The listener reports addr as its address, and its Accept blocks until it is closed.
+func (DisabledNetwork) Listen(addr string) (net.Listener, error) {
+	return &disabledListener{addr: disabledAddr(addr), closed: make(chan struct{})}, nil
 }
 
-func (Closed) Dial(context.Context, string) (net.Conn, error) {
+func (DisabledNetwork) Dial(context.Context, string) (net.Conn, error) {
 	return nil, errors.New("the peer port of this node is closed")
 }
 
-type closedPort struct {
-	addr   closedAddr
+type disabledListener struct {
+	addr   disabledAddr
 	once   sync.Once
 	closed chan struct{}
 }
 
-func (p *closedPort) Accept() (net.Conn, error) { <-p.closed; return nil, net.ErrClosed }
-func (p *closedPort) Close() error              { p.once.Do(func() { close(p.closed) }); return nil }
-func (p *closedPort) Addr() net.Addr            { return p.addr }
+func (p *disabledListener) Accept() (net.Conn, error) { <-p.closed; return nil, net.ErrClosed }
+func (p *disabledListener) Close() error              { p.once.Do(func() { close(p.closed) }); return nil }
+func (p *disabledListener) Addr() net.Addr            { return p.addr }
 
-type closedAddr string
+type disabledAddr string
 
-func (closedAddr) Network() string  { return "none" }
-func (a closedAddr) String() string { return string(a) }
+func (disabledAddr) Network() string  { return "none" }
+func (a disabledAddr) String() string { return string(a) }

@@ -10,71 +10,71 @@ import (
 	"time"
 )
 
-// A node that does not reach another one can connect to it through a third, the relay. The relay only
-// copies bytes. Both ends secure the connection and check each other's hello, as if it were direct. So
-// a relay vouches for nobody, and no check of the peer port is weaker. The relay dials the target
-// itself, so a connection never has two relays.
+// A node that cannot reach another node can connect to it through a third one, the relay, which only copies bytes.
+// Both ends secure the connection and verify each other's hello as if it were direct, so the relay does not need to
+// be trusted and no check is weakened. The relay dials the target directly, so a connection never passes through two
+// relays.
 
-// onward is what the caller sends to a relay after the hello.
-type onward struct {
+// relayRequest is the message that the caller sends to a relay after the hello.
+type relayRequest struct {
 	Target string `json:"target"` // ID of the node to which the relay connects the caller
 }
 
-// DialThrough is Dial through the node relay, which must serve connections of KindRelay.
-func (p *Port) DialThrough(ctx context.Context, k Kind, nodeID, relay string) (net.Conn, Hello, error) {
-	address := p.cfg.Book.Get(nodeID).Address
+// DialViaRelay is like Dial but connects through the node relay, which must serve KindRelay connections.
+func (p *Mux) DialViaRelay(ctx context.Context, k Kind, nodeID, relay string) (net.Conn, Hello, error) {
+	address := p.cfg.Registry.Get(nodeID).Address
 	if address == "" {
 		return nil, Hello{}, fmt.Errorf("%w for node %s", ErrNoAddress, nodeID)
 	}
-	outer, through, err := p.dialWithin(ctx, p.Within(DefaultConnectTimeout), KindRelay, relay)
+	tunnel, relayHello, err := p.dialTimeout(ctx, p.WithRTT(DefaultConnectTimeout), KindRelay, relay)
 	if err != nil {
-		return nil, Hello{}, fmt.Errorf("connect to the relay: %v", err) // its refusal is not that of nodeID
+		return nil, Hello{}, fmt.Errorf("connect to the relay: %v", err) // not wrapped: a rejection by the relay is not one by nodeID
 	}
-	if err := writeFrame(outer, onward{nodeID}); err != nil {
-		outer.Close()
+	if err := writeFrame(tunnel, relayRequest{nodeID}); err != nil {
+		tunnel.Close()
 		return nil, Hello{}, fmt.Errorf("ask the relay: %w", err)
 	}
-	conn, h, err := p.introduce(ctx, outer, k, address, nodeID, through.Name)
+	conn, h, err := p.handshake(ctx, tunnel, k, address, nodeID, relayHello.Name)
 	if err != nil && p.cfg.OnDialError != nil {
 		p.cfg.OnDialError(nodeID, err)
 	}
 	return conn, h, err
 }
 
-// errNotRelayed refuses to be a relay to a node.
+// errNotRelayed is returned when this node declines to relay to the requested node.
 var errNotRelayed = errors.New("this node is no relay to the node asked for")
 
-// Relay serves a connection of KindRelay: it connects the caller to the node that the caller names, if
-// reaches returns true for its ID. Relay returns when either end closes the connection.
-func (p *Port) Relay(caller net.Conn, reaches func(nodeID string) bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), p.Within(HelloTimeout))
+// Relay serves a KindRelay connection. It connects the caller to the requested node if allow returns true for that
+// node's ID, and returns when either end closes the connection.
+func (p *Mux) Relay(caller net.Conn, allow func(nodeID string) bool) error {
+	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTT(HelloTimeout))
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	caller.SetReadDeadline(deadline)
-	var to onward
+	var to relayRequest
 	if err := readFrame(caller, &to); err != nil {
 		return err
 	}
-	if !reaches(to.Target) {
+	if !allow(to.Target) {
 		return errNotRelayed
 	}
 	caller.SetReadDeadline(time.Time{})
-	bare, err := p.connect(ctx, p.cfg.Book.Get(to.Target).Address, to.Target)
+	rawConn, err := p.connect(ctx, p.cfg.Registry.Get(to.Target).Address, to.Target)
 	if err != nil {
 		return err
 	}
-	target, err := p.track(bare)
+	target, err := p.track(rawConn)
 	if err != nil {
 		return err
 	}
-	var both sync.WaitGroup
+	var wg sync.WaitGroup
 	forward := func(to, from net.Conn) {
-		io.Copy(to, from) // ends with either connection
+		io.Copy(to, from) // returns when either connection closes
 		to.Close()
 		from.Close()
 	}
-	both.Go(func() { forward(target, caller) })
-	both.Go(func() { forward(caller, target) })
-	both.Wait()
+	wg.Go(func() { forward(target, caller) })
+	wg.Go(func() { forward(caller, target) })
+	wg.Wait()
 	return nil
 }

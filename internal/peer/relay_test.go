@@ -10,14 +10,14 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// relayed gives nodes a and b, which do not reach each other, and the relay r.
-func relayed(t *testing.T, f func(t *testing.T, n *simnet.Net, a, b, r *Port, seen *Hello)) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b, r := openPort(t, n, "a", nil), openPort(t, n, "b", nil), openPort(t, n, "r", nil)
+// withRelay runs f with the nodes a and b, which are partitioned from each other, and the relay r.
+func withRelay(t *testing.T, f func(t *testing.T, n *simnet.Net, a, b, r *Mux, seen *Hello)) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b, r := openMux(t, n, "a", nil), openMux(t, n, "b", nil), openMux(t, n, "r", nil)
 		n.Partition("a", "b")
-		for _, p := range []*Port{a, r} {
-			p.Book().Learn("id-b", Entry{Address: "b:5626"})
-			p.Book().Learn("id-r", Entry{Address: "r:5626"})
+		for _, p := range []*Mux{a, r} {
+			p.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
+			p.Registry().SetEndpoint("id-r", Endpoint{Address: "r:5626"})
 		}
 		var seen Hello
 		b.Handle(KindForward, func(c net.Conn, h Hello) { seen = h; echo(c, h) })
@@ -26,9 +26,9 @@ func relayed(t *testing.T, f func(t *testing.T, n *simnet.Net, a, b, r *Port, se
 	})
 }
 
-func TestDialThrough_LinkIsBroken_ConnectsBothEnds(t *testing.T) {
-	relayed(t, func(t *testing.T, n *simnet.Net, a, b, r *Port, seen *Hello) {
-		c, h, err := a.DialThrough(within(t, time.Second), KindForward, "id-b", "id-r")
+func TestDialViaRelay_Partition_ConnectsBothEnds(t *testing.T) {
+	withRelay(t, func(t *testing.T, n *simnet.Net, a, b, r *Mux, seen *Hello) {
+		c, h, err := a.DialViaRelay(timeoutContext(t, time.Second), KindForward, "id-b", "id-r")
 		if err != nil || h.NodeID != "id-b" {
 			t.Fatalf("answered by %+v: %v", h, err)
 		}
@@ -47,19 +47,19 @@ func TestDialThrough_LinkIsBroken_ConnectsBothEnds(t *testing.T) {
 	})
 }
 
-func TestDialThrough_RelayErrs_IsNoticed(t *testing.T) {
-	relayed(t, func(t *testing.T, n *simnet.Net, a, b, r *Port, _ *Hello) {
-		if _, _, err := a.DialThrough(within(t, time.Second), KindForward, "id-r", "id-b"); err == nil {
+func TestDialViaRelay_RelayMisbehaves_Fails(t *testing.T) {
+	withRelay(t, func(t *testing.T, n *simnet.Net, a, b, r *Mux, _ *Hello) {
+		if _, _, err := a.DialViaRelay(timeoutContext(t, time.Second), KindForward, "id-r", "id-b"); err == nil {
 			t.Error("a node without a handler is a relay")
 		}
-		a.Book().Learn("id-x", Entry{Address: "x:5626"})
-		if _, _, err := a.DialThrough(within(t, time.Second), KindForward, "id-x", "id-r"); err == nil {
+		a.Registry().SetEndpoint("id-x", Endpoint{Address: "x:5626"})
+		if _, _, err := a.DialViaRelay(timeoutContext(t, time.Second), KindForward, "id-x", "id-r"); err == nil {
 			t.Error("the relay connects to a node that it must not connect to")
 		}
-		other := openPort(t, n, "other", nil)
+		other := openMux(t, n, "other", nil)
 		other.Handle(KindForward, echo)
-		r.Book().Learn("id-b", Entry{Address: "other:5626"}) // or it does so on purpose
-		_, _, err := a.DialThrough(within(t, time.Second), KindForward, "id-b", "id-r")
+		r.Registry().SetEndpoint("id-b", Endpoint{Address: "other:5626"}) // a stale address, or a malicious relay
+		_, _, err := a.DialViaRelay(timeoutContext(t, time.Second), KindForward, "id-b", "id-r")
 		if refused, ok := errors.AsType[*HelloError](err); !ok || refused.Code != CodeWrongTarget {
 			t.Errorf("connected to another node: %v", err)
 		}

@@ -17,20 +17,19 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// TestPlainPortTellsTLSFromGarbage: a caller that speaks TLS is answered in plaintext, which its
-// node knows for what it is, and the log of this one says what to do.
-func TestPlainPortTellsTLSFromGarbage(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
+// A caller that speaks TLS gets a plaintext response, which its node recognizes, and this node logs the remedy.
+func TestPlain_TLSCaller_IsRejectedInPlaintext(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		var log strings.Builder
-		b := openPort(t, n, "b", func(c *Config, _ *Identity) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+		b := openMux(t, n, "b", func(c *Config, _ *Identity) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
 		c, err := n.Host("a").Dial(t.Context(), "b:5626")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		err = tls.Client(c, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(within(t, time.Second))
+		err = tls.Client(c, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(timeoutContext(t, time.Second))
 		e, ok := errors.AsType[tls.RecordHeaderError](err)
-		if !ok || !IsPlain(e.RecordHeader[:]) {
+		if !ok || !IsPlaintext(e.RecordHeader[:]) {
 			t.Fatalf("not answered in plaintext: %v", err)
 		}
 		c.Close()
@@ -43,37 +42,37 @@ func TestPlainPortTellsTLSFromGarbage(t *testing.T) {
 	})
 }
 
-func TestPlainRefusalIsHeard(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a := openPort(t, n, "a", nil)
-		l := listen(t, n, "b")
-		go func() { // reads nothing before it answers, as one that took the hello for a broken handshake
+func TestRejectInPlaintext_ReachesDialer(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a := openMux(t, n, "a", nil)
+		l := listenRaw(t, n, "b")
+		go func() { // responds without reading, like a TLS server that took the hello for a broken handshake
 			c, err := l.Accept()
 			if err == nil {
-				RefusePlainly(c, "cause and remedy")
+				RejectInPlaintext(c, "cause and remedy")
 				c.Close()
 			}
 		}()
-		_, _, err := a.DialAddr(within(t, time.Second), KindProbe, "b:5626")
+		_, _, err := a.DialAddr(timeoutContext(t, time.Second), KindProbe, "b:5626")
 		if he, ok := errors.AsType[*HelloError](err); !ok || he.Code != CodeCertificate || he.Message != "cause and remedy" {
 			t.Fatalf("%v", err)
 		}
 	})
 }
 
-func TestIsPlainKnowsAHelloByItsFirstBytes(t *testing.T) {
+func TestIsPlaintext_RecognizesHelloPrefix(t *testing.T) {
 	for first, want := range map[string]bool{
 		"\x00\x00\x01\x00{\"ver": true, "\x00\x00\x10\x00{": true, "\x00\x00\x10\x01{": false, "\x00\x01\x00\x00{": false, "\x00\x00\x01\x00[": false,
 		"\x00\x00\x01\x00": false, "": false, "\x16\x03\x01\x02\x00": false, "GET / HT": false, "HTTP/1.1": false, "\x15\x03\x03\x00\x02": false,
 	} {
-		if got := IsPlain([]byte(first)); got != want {
+		if got := IsPlaintext([]byte(first)); got != want {
 			t.Errorf("%q: %v", first, got)
 		}
 	}
 }
 
-// TestPlainHandsOverEveryByte, however the first ones come.
-func TestPlainHandsOverEveryByte(t *testing.T) {
+// No byte may be lost, however the first ones are split across writes.
+func TestPlainServer_PreservesPeekedBytes(t *testing.T) {
 	for _, parts := range [][]string{{"abcdef"}, {"a", "b", "c", "def"}, {"ab", "cdef"}, {"a"}, {""}, {"\x16"},
 		{"\x16\x02"}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -96,58 +95,60 @@ func TestPlainHandsOverEveryByte(t *testing.T) {
 	}
 }
 
-// fickle is a Security whose mind a test changes.
-type fickle struct {
+// revocableSecurity is a Security whose connections a test can invalidate.
+type revocableSecurity struct {
 	Plain
-	mu     sync.Mutex
-	bad    map[net.Conn]bool // no longer valid
-	made   []net.Conn        // by Client and Server, in turn
-	change func()
+	mu       sync.Mutex
+	revoked  map[net.Conn]bool // no longer valid
+	conns    []net.Conn        // created by Client and Server, in order
+	onChange func()
 }
 
-func (f *fickle) Server(_ context.Context, c net.Conn) (net.Conn, error) { return f.wrap(c), nil }
-func (f *fickle) Client(_ context.Context, c net.Conn, _ string) (net.Conn, error) {
+func (f *revocableSecurity) Server(_ context.Context, c net.Conn) (net.Conn, error) {
 	return f.wrap(c), nil
 }
-func (f *fickle) OnChange(g func()) { f.change = g }
+func (f *revocableSecurity) Client(_ context.Context, c net.Conn, _ string) (net.Conn, error) {
+	return f.wrap(c), nil
+}
+func (f *revocableSecurity) OnChange(g func()) { f.onChange = g }
 
-func (f *fickle) wrap(c net.Conn) net.Conn {
+func (f *revocableSecurity) wrap(c net.Conn) net.Conn {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	w := &begun{Conn: c, all: c}
-	f.made = append(f.made, w)
+	w := &peekedConn{Conn: c, reader: c}
+	f.conns = append(f.conns, w)
 	return w
 }
 
-func (f *fickle) Valid(c net.Conn) error {
+func (f *revocableSecurity) Revalidate(c net.Conn) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.bad[c] {
+	if f.revoked[c] {
 		return errors.New("not any more")
 	}
 	return nil
 }
 
-// TestChangeEndsTheConnectionsThatWouldNotBeMadeNow, accepted or dialed, and no other.
-func TestChangeEndsTheConnectionsThatWouldNotBeMadeNow(t *testing.T) {
+// This applies to both accepted and dialed connections.
+func TestMux_CredentialsChange_ClosesOnlyInvalidConnections(t *testing.T) {
 	for _, side := range []string{"a", "b"} {
 		t.Run(side, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *simnet.Net) {
-				secure := map[string]*fickle{"a": {bad: map[net.Conn]bool{}}, "b": {bad: map[net.Conn]bool{}}}
-				a := openPort(t, n, "a", func(c *Config, _ *Identity) { c.Security = secure["a"] })
-				b := openPort(t, n, "b", func(c *Config, _ *Identity) { c.Security = secure["b"] })
+			runSimulated(t, func(t *testing.T, n *simnet.Net) {
+				secure := map[string]*revocableSecurity{"a": {revoked: map[net.Conn]bool{}}, "b": {revoked: map[net.Conn]bool{}}}
+				a := openMux(t, n, "a", func(c *Config, _ *Identity) { c.Security = secure["a"] })
+				b := openMux(t, n, "b", func(c *Config, _ *Identity) { c.Security = secure["b"] })
 				b.Handle(KindProbe, echo)
 				var conns []net.Conn
 				for range 3 {
-					c, _, err := a.DialAddr(within(t, time.Second), KindProbe, "b:5626")
+					c, _, err := a.DialAddr(timeoutContext(t, time.Second), KindProbe, "b:5626")
 					if err != nil {
 						t.Fatal(err)
 					}
 					conns = append(conns, c)
 				}
 				s := secure[side]
-				s.bad[s.made[1]] = true
-				s.change()
+				s.revoked[s.conns[1]] = true
+				s.onChange()
 				synctest.Wait()
 				for i, c := range conns {
 					c.SetDeadline(time.Now().Add(time.Second))

@@ -15,12 +15,11 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// respond answers everything that comes with what f says, until the transport
-// closes, and gives what came.
-func respond(nd *node, f func(cmd any) (any, error)) {
-	trans := nd.trans // of now: a restart makes another
+// respond handles every request that nd receives by calling f, until the transport is closed.
+func respond(nd *testNode, f func(cmd any) (any, error)) {
+	trans := nd.trans // captured now, because a restart replaces it
 	if trans.raftView() == nil {
-		trans.Bind(&view{gone: true})
+		trans.Bind(&fakeRaftView{peerRemoved: true})
 	}
 	go func() {
 		for {
@@ -38,7 +37,7 @@ func respond(nd *node, f func(cmd any) (any, error)) {
 	}()
 }
 
-func yes(cmd any) (any, error) {
+func acceptAll(cmd any) (any, error) {
 	switch c := cmd.(type) {
 	case *raft.AppendEntriesRequest:
 		return &raft.AppendEntriesResponse{Term: c.Term, Success: true}, nil
@@ -54,15 +53,15 @@ func yes(cmd any) (any, error) {
 	return nil, fmt.Errorf("unexpected %T", cmd)
 }
 
-func entry(term uint64) *raft.AppendEntriesRequest {
+func newAppendRequest(term uint64) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{Term: term, PrevLogEntry: 9, PrevLogTerm: 1,
 		Entries: []*raft.Log{{Index: 10, Term: term}}}
 }
 
-func TestEveryRequestOfRaftPasses(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		respond(b, yes)
+func TestTransport_DeliversEveryRequestType(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		respond(b, acceptAll)
 		var vote raft.RequestVoteResponse
 		if err := a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
 			!vote.Granted {
@@ -88,12 +87,12 @@ func TestEveryRequestOfRaftPasses(t *testing.T) {
 	})
 }
 
-// Machines that are short of CPU time answer late, all of them. If each request gave up, the next
-// one would begin anew.
+// CPU-starved machines are slow to respond to every hello. If each request gave up, the next one would start over and
+// fail too.
 func TestRequestVote_HelloSlowerThanConnecting_Arrives(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		respond(b, yes)
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		respond(b, acceptAll)
 		n.Delay(a.host, b.host, electionTimeout/5)
 		n.Delay(b.host, a.host, electionTimeout/5)
 		var vote raft.RequestVoteResponse
@@ -104,9 +103,9 @@ func TestRequestVote_HelloSlowerThanConnecting_Arrives(t *testing.T) {
 	})
 }
 
-func TestNoPipelining(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
+func TestTransport_PipeliningIsDisabled(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
 		p, err := a.trans.AppendEntriesPipeline(b.id, address(b.id))
 		if p != nil {
 			p.Close()
@@ -117,7 +116,7 @@ func TestNoPipelining(t *testing.T) {
 	})
 }
 
-func TestCommitIndexIsBoundedByTheEntriesSent(t *testing.T) {
+func TestClampCommit_LimitsToEntriesSent(t *testing.T) {
 	for _, c := range []struct{ prev, entries, commit, want uint64 }{
 		{5, 2, 100, 7}, {5, 2, 7, 7}, {5, 2, 3, 3}, {5, 0, 100, 5}, {0, 1, 100, 1}, {0, 0, 0, 0},
 	} {
@@ -129,14 +128,14 @@ func TestCommitIndexIsBoundedByTheEntriesSent(t *testing.T) {
 	}
 }
 
-func TestSuccessIsReportedWithNumberOfItsRequest(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		answers := []raft.AppendEntriesResponse{{Term: 4, Success: true}, {Term: 4}, {Term: 5, Success: true},
+func TestOnSuccess_ReportsSequenceNumber(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		responses := []raft.AppendEntriesResponse{{Term: 4, Success: true}, {Term: 4}, {Term: 5, Success: true},
 			{Term: 4, Success: true}}
-		respond(b, func(any) (any, error) { r := answers[0]; answers = answers[1:]; return &r, nil })
+		respond(b, func(any) (any, error) { r := responses[0]; responses = responses[1:]; return &r, nil })
 		var reported []string
-		a.trans.Observe(func(peer raft.ServerID, term, number uint64, _ time.Duration) {
+		a.trans.OnSuccess(func(peer raft.ServerID, term, number uint64, _ time.Duration) {
 			reported = append(reported, fmt.Sprintf("%s/%d/%d", peer, term, number))
 		})
 		var asked uint64
@@ -145,7 +144,7 @@ func TestSuccessIsReportedWithNumberOfItsRequest(t *testing.T) {
 				asked = a.trans.LastSent()
 			}
 			var resp raft.AppendEntriesResponse
-			if err := a.trans.AppendEntries(b.id, address(b.id), heartbeatOf(a.id, 4), &resp); err != nil {
+			if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -155,30 +154,30 @@ func TestSuccessIsReportedWithNumberOfItsRequest(t *testing.T) {
 	})
 }
 
-func TestFailedHeartbeatIsNotRetriedAndFailedEntriesAreWhileLeading(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
+func TestAppendEntries_PeerDown_RetriesEntriesButNotHeartbeats(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
 		b.close()
-		v := &view{state: raft.Leader, term: 4}
+		v := &fakeRaftView{state: raft.Leader, term: 4}
 		a.trans.Bind(v)
 		var resp raft.AppendEntriesResponse
-		if err := a.trans.AppendEntries(b.id, address(b.id), heartbeatOf(a.id, 4), &resp); err == nil ||
+		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err == nil ||
 			a.trans.LastSent() != 1 {
 			t.Fatalf("%v after %d tries", err, a.trans.LastSent())
 		}
 		for name, end := range map[string]func(){
 			"no longer leader": func() { v.mu.Lock(); v.state = raft.Follower; v.mu.Unlock() },
 			"newer term":       func() { v.mu.Lock(); v.term = 5; v.mu.Unlock() },
-			"peer removed":     func() { v.mu.Lock(); v.gone = true; v.mu.Unlock() },
+			"peer removed":     func() { v.mu.Lock(); v.peerRemoved = true; v.mu.Unlock() },
 		} {
 			v.mu.Lock()
-			v.state, v.term, v.gone = raft.Leader, 4, false
+			v.state, v.term, v.peerRemoved = raft.Leader, 4, false
 			v.mu.Unlock()
 			start, before := time.Now(), a.trans.LastSent()
 			stop := time.AfterFunc(time.Minute, end)
-			err := a.trans.AppendEntries(b.id, address(b.id), entry(4), &resp)
+			err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &resp)
 			stop.Stop()
-			if d := time.Since(start); err == nil || d < time.Minute || d > time.Minute+2*MaxRetryPause {
+			if d := time.Since(start); err == nil || d < time.Minute || d > time.Minute+2*MaxRetryBackoff {
 				t.Fatalf("%s: %v after %v", name, err, d)
 			}
 			if tries := a.trans.LastSent() - before; tries < 240 || tries > 250 {
@@ -188,54 +187,53 @@ func TestFailedHeartbeatIsNotRetriedAndFailedEntriesAreWhileLeading(t *testing.T
 	})
 }
 
-func TestCloseEndsRetries(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
+func TestTransport_Close_StopsRetries(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
 		b.close()
-		a.trans.Bind(&view{state: raft.Leader, term: 4})
+		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4})
 		time.AfterFunc(time.Second, func() { a.trans.Close() })
 		var resp raft.AppendEntriesResponse
 		start := time.Now()
-		if err := a.trans.AppendEntries(b.id, address(b.id), entry(4), &resp); err == nil || time.Since(start) > time.Second+
-			MaxRetryPause {
+		if err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &resp); err == nil || time.Since(start) > time.Second+
+			MaxRetryBackoff {
 			t.Fatalf("%v after %v", err, time.Since(start))
 		}
 		a.close()
 	})
 }
 
-func TestNothingIsSentWhileOwnLogWriteHangs(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		a.trans.Bind(&view{state: raft.Leader, term: 4, gone: true})
-		came := 0
-		respond(b, func(cmd any) (any, error) { came++; return yes(cmd) })
-		a.store.begin()
+func TestTransport_LogWriteHangs_SendsNothing(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4, peerRemoved: true})
+		received := 0
+		respond(b, func(cmd any) (any, error) { received++; return acceptAll(cmd) })
+		a.store.beginWrite()
 		var resp raft.AppendEntriesResponse
-		if err := a.trans.AppendEntries(b.id, address(b.id), heartbeatOf(a.id, 4), &resp); err != nil {
+		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(StoreStallLimit + time.Millisecond)
-		if err := a.trans.AppendEntries(b.id, address(b.id), heartbeatOf(a.id, 4), &resp); !errors.Is(err, ErrStoreStalled) {
+		time.Sleep(StoreStallTimeout + time.Millisecond)
+		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); !errors.Is(err, ErrStoreStalled) {
 			t.Fatalf("%v", err)
 		}
-		if err := a.trans.AppendEntries(b.id, address(b.id), entry(4), &resp); !errors.Is(err, ErrStoreStalled) {
+		if err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &resp); !errors.Is(err, ErrStoreStalled) {
 			t.Fatalf("%v", err)
 		}
 		err := a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{},
 			&bytes.Reader{})
-		if !errors.Is(err, ErrStoreStalled) || came != 1 {
-			t.Fatalf("%v, %d requests arrived", err, came)
+		if !errors.Is(err, ErrStoreStalled) || received != 1 {
+			t.Fatalf("%v, %d requests arrived", err, received)
 		}
 	})
 }
 
-// After a peer's restart every pooled connection is dead. One vote request lost
-// so costs an election round.
-func TestRestartedPeerAnswersTheFirstRequest(t *testing.T) {
-	for name, restart := range map[string]func(*testing.T, *simnet.Net, *node){
-		"process": func(t *testing.T, n *simnet.Net, b *node) { b.close(); b.open(t, n) },
-		"machine": func(t *testing.T, n *simnet.Net, b *node) {
+// After a peer restarts, every pooled connection is dead. Losing one vote request that way costs an election round.
+func TestTransport_PeerRestarted_FirstRequestSucceeds(t *testing.T) {
+	for name, restart := range map[string]func(*testing.T, *simnet.Net, *testNode){
+		"process": func(t *testing.T, n *simnet.Net, b *testNode) { b.close(); b.open(t, n) },
+		"machine": func(t *testing.T, n *simnet.Net, b *testNode) {
 			n.Crash(b.host)
 			b.close()
 			n.Restart(b.host)
@@ -243,10 +241,10 @@ func TestRestartedPeerAnswersTheFirstRequest(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *simnet.Net) {
-				a, b := pairOf(t, n)
-				// Fill the pool: requests at one time, each on a connection of its own.
-				respond(b, func(cmd any) (any, error) { time.Sleep(10 * time.Millisecond); return yes(cmd) })
+			runSimulated(t, func(t *testing.T, n *simnet.Net) {
+				a, b := newNodePair(t, n)
+				// Fill the pool with concurrent requests, each on its own connection.
+				respond(b, func(cmd any) (any, error) { time.Sleep(10 * time.Millisecond); return acceptAll(cmd) })
 				n.Delay(a.host, b.host, 5*time.Millisecond)
 				done := make(chan error)
 				for range maxPool {
@@ -264,7 +262,7 @@ func TestRestartedPeerAnswersTheFirstRequest(t *testing.T) {
 				}
 				restart(t, n, b)
 				defer b.close()
-				respond(b, yes)
+				respond(b, acceptAll)
 				start := time.Now()
 				var vote raft.RequestVoteResponse
 				if err := a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
@@ -279,65 +277,65 @@ func TestRestartedPeerAnswersTheFirstRequest(t *testing.T) {
 	}
 }
 
-func TestVoteDoesNotReachAnotherNodeAtReusedAddress(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		respond(b, yes)
-		ask := func() error {
+func TestRequestVote_AddressReused_DoesNotReachOtherNode(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		respond(b, acceptAll)
+		requestVote := func() error {
 			return a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
 		}
-		if err := ask(); err != nil {
+		if err := requestVote(); err != nil {
 			t.Fatal(err)
 		}
 		b.close()
-		c := newNode("n2")
+		c := newTestNode("n2")
 		c.id = "wiped"
-		c.port = openPort(t, n, "n2", func(_ *Config, id *Identity) { id.NodeID = "wiped" })
+		c.port = openMux(t, n, "n2", func(_ *Config, id *Identity) { id.NodeID = "wiped" })
 		var err error
-		if c.trans, err = NewTransport(TransportConfig{Port: c.port, ID: c.id, Store: c.store}); err != nil {
+		if c.trans, err = NewTransport(TransportConfig{Mux: c.port, ID: c.id, Store: c.store}); err != nil {
 			t.Fatal(err)
 		}
 		defer c.close()
-		respond(c, func(cmd any) (any, error) { t.Errorf("got %T", cmd); return yes(cmd) })
-		if err := ask(); err == nil {
+		respond(c, func(cmd any) (any, error) { t.Errorf("got %T", cmd); return acceptAll(cmd) })
+		if err := requestVote(); err == nil {
 			t.Fatal("the new node's vote was taken for the old one's")
 		} else if refused, ok := errors.AsType[*HelloError](err); !ok || refused.Code != CodeWrongTarget {
 			t.Fatalf("%v", err)
 		}
-		// The old node is found elsewhere, and reached without any change in Raft.
-		d := newNode("n3")
+		// The old node is found at another address and reached without any change in Raft.
+		d := newTestNode("n3")
 		d.id = b.id
-		d.port = openPort(t, n, "n3", func(_ *Config, id *Identity) { id.NodeID = string(b.id) })
-		if d.trans, err = NewTransport(TransportConfig{Port: d.port, ID: d.id, Store: d.store}); err != nil {
+		d.port = openMux(t, n, "n3", func(_ *Config, id *Identity) { id.NodeID = string(b.id) })
+		if d.trans, err = NewTransport(TransportConfig{Mux: d.port, ID: d.id, Store: d.store}); err != nil {
 			t.Fatal(err)
 		}
 		defer d.close()
-		respond(d, yes)
+		respond(d, acceptAll)
 		if _, _, err := d.port.DialAddr(t.Context(), KindProbe, "n1:5626"); err != nil {
 			t.Fatal(err)
 		}
-		if err := ask(); err != nil {
+		if err := requestVote(); err != nil {
 			t.Fatalf("after the move: %v", err)
 		}
 	})
 }
 
-// While a snapshot is on its way the follower's main thread answers no
-// heartbeat. Their failures must not end the snapshot.
-func TestFailingHeartbeatsDoNotBreakSnapshotUnderWay(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
+// While a snapshot is in transit, the follower's main thread does not respond to heartbeats. Their failures must not
+// abort the snapshot.
+func TestInstallSnapshot_HeartbeatsFail_TransferContinues(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
 		done := make(chan error, 1)
 		const size = 64 << 20 // 256 s are allowed for it
 		go func() {
 			done <- a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{Size: size, LastLogIndex: 1},
 				&raft.InstallSnapshotResponse{},
-				io.LimitReader(zeroes{}, size))
+				io.LimitReader(zeroReader{}, size))
 		}()
 		rpc := <-b.trans.Consumer()
 		for range 20 {
 			var resp raft.AppendEntriesResponse
-			if err := a.trans.AppendEntries(b.id, address(b.id), heartbeatOf(a.id, 1), &resp); err == nil {
+			if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 1), &resp); err == nil {
 				t.Fatal("answered by nobody")
 			}
 			io.CopyN(io.Discard, rpc.Reader, size/40)
@@ -350,20 +348,20 @@ func TestFailingHeartbeatsDoNotBreakSnapshotUnderWay(t *testing.T) {
 	})
 }
 
-// Raft would wait longer after each failed try: up to 10 s.
-func TestSnapshotWaitsForPeerWhileLeadingAndUsesNoOldConnection(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		respond(b, yes)
-		a.trans.Bind(&view{state: raft.Leader, term: 4})
+// Without retries in the transport, raft would back off for up to 10 s.
+func TestInstallSnapshot_PeerDown_RetriesOnNewConnection(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		respond(b, acceptAll)
+		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4})
 		var resp raft.AppendEntriesResponse
-		if err := a.trans.AppendEntries(b.id, address(b.id), heartbeatOf(a.id, 4), &resp); err != nil {
+		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
 			t.Fatal(err) // leaves a connection in the pool
 		}
 		n.Crash(b.host)
 		b.close()
 		back := time.Now().Add(time.Minute)
-		time.AfterFunc(time.Minute, func() { n.Restart(b.host); b.open(t, n); respond(b, yes) })
+		time.AfterFunc(time.Minute, func() { n.Restart(b.host); b.open(t, n); respond(b, acceptAll) })
 		err := a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{Term: 4, Size: 10},
 			&raft.InstallSnapshotResponse{},
 			bytes.NewReader(make([]byte, 10)))
@@ -374,50 +372,50 @@ func TestSnapshotWaitsForPeerWhileLeadingAndUsesNoOldConnection(t *testing.T) {
 	})
 }
 
-type zeroes struct{}
+type zeroReader struct{}
 
-func (zeroes) Read(b []byte) (int, error) { return len(b), nil }
+func (zeroReader) Read(b []byte) (int, error) { return len(b), nil }
 
-func TestForgottenPeerLeavesNoConnection(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		respond(b, yes)
-		ask := func() error {
+func TestRemovePeer_ClosesConnections(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		respond(b, acceptAll)
+		requestVote := func() error {
 			return a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
 		}
-		if err := ask(); err != nil || n.Conns() != 1 {
+		if err := requestVote(); err != nil || n.Conns() != 1 {
 			t.Fatalf("%v, %d connections", err, n.Conns())
 		}
-		a.trans.Forget(b.id)
+		a.trans.RemovePeer(b.id)
 		synctest.Wait()
 		if n.Conns() != 0 {
 			t.Fatalf("%d connections", n.Conns())
 		}
-		if err := ask(); err != nil {
+		if err := requestVote(); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-// In an idle group, the peer closes the connection on which the commit index is sent. On a slow
-// network, a new connection for the next heartbeat takes longer than a leader's lease.
-func TestSendCommit_ClosedConnection_LeavesThatOfHeartbeats(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
-		respond(b, yes)
-		a.trans.Bind(&view{state: raft.Leader, term: 4})
+// In an idle cluster, the peer closes the connection used by SendCommit. That must not affect heartbeats, because on
+// a slow network a new connection takes longer than the leader lease.
+func TestSendCommit_ConnectionClosed_KeepsHeartbeatConnection(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		respond(b, acceptAll)
+		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4})
 		heartbeat := func() {
 			t.Helper()
-			if err := a.trans.AppendEntries(b.id, address(b.id), heartbeatOf(a.id, 4),
+			if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4),
 				&raft.AppendEntriesResponse{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := a.trans.AppendEntries(b.id, address(b.id), entry(4), &raft.AppendEntriesResponse{}); err != nil {
+		if err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &raft.AppendEntriesResponse{}); err != nil {
 			t.Fatal(err)
 		}
 		a.trans.SendCommit(b.id, 4, 10)
-		for begin := time.Now(); time.Since(begin) < inIdleLimit+time.Second; time.Sleep(time.Second) {
+		for begin := time.Now(); time.Since(begin) < inboundIdleTimeout+time.Second; time.Sleep(time.Second) {
 			heartbeat()
 		}
 		sent, dials := a.trans.LastSent(), n.Dials()
@@ -429,26 +427,26 @@ func TestSendCommit_ClosedConnection_LeavesThatOfHeartbeats(t *testing.T) {
 	})
 }
 
-func TestSenderThatVanishedInASnapshotDoesNotHoldRaft(t *testing.T) {
-	bubble(t, func(t *testing.T, n *simnet.Net) {
-		a, b := pairOf(t, n)
+func TestInstallSnapshot_SenderDisappears_DoesNotBlockRaft(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
 		go a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{LastLogIndex: 1, Size: 1 << 20},
 			&raft.InstallSnapshotResponse{},
-			io.LimitReader(zeroes{}, 1<<19))
+			io.LimitReader(zeroReader{}, 1<<19))
 		rpc := <-b.trans.Consumer()
 		n.Cut(a.host, b.host)
 		start := time.Now()
 		got, _ := io.Copy(io.Discard, rpc.Reader)
-		if d := time.Since(start); got >= 1<<20 || d > stallLimit+time.Second {
+		if d := time.Since(start); got >= 1<<20 || d > progressTimeout+time.Second {
 			t.Fatalf("%d bytes, held for %v", got, d)
 		}
 		rpc.Respond(nil, io.ErrUnexpectedEOF)
 	})
 }
 
-func TestTransportWorksOverTCPAcrossARestart(t *testing.T) {
-	open := func(id string) *node {
-		nd := newNode(id)
+func TestTransport_OverTCP_SurvivesPeerRestart(t *testing.T) {
+	open := func(id string) *testNode {
+		nd := newTestNode(id)
 		nd.id = raft.ServerID(id)
 		var err error
 		nd.port, err = Listen(Config{Listen: "127.0.0.1:0",
@@ -456,7 +454,7 @@ func TestTransportWorksOverTCPAcrossARestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if nd.trans, err = NewTransport(TransportConfig{Port: nd.port, ID: nd.id, Store: nd.store, ConnectTimeout: 10 * time.Second,
+		if nd.trans, err = NewTransport(TransportConfig{Mux: nd.port, ID: nd.id, Store: nd.store, ConnectTimeout: 10 * time.Second,
 			IOTimeout: 10 * time.Second}); err != nil {
 			t.Fatal(err)
 		}
@@ -466,8 +464,8 @@ func TestTransportWorksOverTCPAcrossARestart(t *testing.T) {
 	defer a.close()
 	for range 3 {
 		b := open("b")
-		respond(b, yes)
-		a.port.Book().Learn("b", Entry{Address: b.port.Addr().String()})
+		respond(b, acceptAll)
+		a.port.Registry().SetEndpoint("b", Endpoint{Address: b.port.Addr().String()})
 		for range 2 {
 			var vote raft.RequestVoteResponse
 			if err := a.trans.RequestVote("b", "b", &raft.RequestVoteRequest{Term: 1}, &vote); err != nil || !vote.Granted {

@@ -1,5 +1,5 @@
-// Package probe asks a sidecar for its state. A probe works before the two sidecars belong to a
-// group, and between groups.
+// Package probe requests the status of another node. Probes work before either node has joined a cluster, and between
+// nodes of different clusters.
 package probe
 
 import (
@@ -14,25 +14,25 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// Timeout is how long a probe takes at most, see peer.Port.Within.
+// Timeout limits one probe, before the round-trip allowance that [peer.Mux.WithRTT] adds.
 const Timeout = 2 * time.Second
 
-const maxBytes = 256 << 10 // of a probe, and of its answer
+const maxBytes = 256 << 10 // maximum size of a probe or its response
 
-// Report is the answer to a probe: the state of forming, and the Raft leader.
+// Report is the response to a probe. It contains the node's bootstrap status, Raft leader and health.
 type Report struct {
 	bootstrap.Status
-	Leader *Leader `json:"leader,omitempty"` // nil if the sidecar knows none
+	Leader *Leader `json:"leader,omitempty"` // nil if the node knows of no leader
 	Health Health  `json:"health"`
 }
 
-// Health is the state of the group as the asked sidecar sees it, as in `sidelock status`.
+// Health is the cluster's health as seen by the probed node, as shown by `sidelock status`.
 type Health struct {
-	State string `json:"state"`
-	Says  string `json:"says"`
+	State   string `json:"state"`
+	Message string `json:"says"`
 }
 
-// Leader is a Raft leader, as another sidecar reports it.
+// Leader describes the Raft leader as reported by the probed node.
 type Leader struct {
 	ID      string `json:"id"`
 	Name    string `json:"name"`
@@ -40,49 +40,49 @@ type Leader struct {
 	Term    uint64 `json:"term"`
 }
 
-// Answer is the answer of one address. Hello and Report are valid only if Err is nil.
-type Answer struct {
+// Result is the result of probing one address. Hello and Report are valid only if Err is nil.
+type Result struct {
 	Addr   string
 	Hello  peer.Hello
 	Report Report
 	Err    error
 }
 
-// Send probes the sidecar at addr. mine is the state of the caller. If it is empty, the sidecar
-// neither counts the caller as a candidate for a new group nor stores its address.
-func Send(ctx context.Context, port *peer.Port, addr string, mine bootstrap.Status) Answer {
-	a := Answer{Addr: addr}
-	ctx, cancel := context.WithTimeout(ctx, port.Within(Timeout))
+// Send probes the node at addr. self is the caller's status. If it is empty, the probed node neither counts the
+// caller as a bootstrap candidate nor stores its address.
+func Send(ctx context.Context, port *peer.Mux, addr string, self bootstrap.Status) Result {
+	res := Result{Addr: addr}
+	ctx, cancel := context.WithTimeout(ctx, port.WithRTT(Timeout))
 	defer cancel()
 	conn, hello, err := port.DialAddr(ctx, peer.KindProbe, addr)
-	a.Hello, a.Err = hello, err
+	res.Hello, res.Err = hello, err
 	if err != nil {
-		return a
+		return res
 	}
 	defer conn.Close()
 	deadline, _ := ctx.Deadline()
 	err = conn.SetDeadline(deadline)
 	if err == nil {
-		err = json.NewEncoder(conn).Encode(mine)
+		err = json.NewEncoder(conn).Encode(self)
 	}
 	if err == nil {
-		err = json.NewDecoder(io.LimitReader(conn, maxBytes)).Decode(&a.Report)
+		err = json.NewDecoder(io.LimitReader(conn, maxBytes)).Decode(&res.Report)
 	}
 	if err != nil {
-		a.Err = fmt.Errorf("probe %s: %w", addr, err)
+		res.Err = fmt.Errorf("probe %s: %w", addr, err)
 	}
-	return a
+	return res
 }
 
-// Serve answers one probe of a port with the result of report, which gets the state of the caller.
-func Serve(port *peer.Port, conn net.Conn, report func(theirs bootstrap.Status) Report) {
-	if conn.SetDeadline(time.Now().Add(port.Within(Timeout))) != nil {
+// Serve handles one probe on conn. It passes the caller's status to report and responds with the result.
+func Serve(port *peer.Mux, conn net.Conn, report func(remote bootstrap.Status) Report) {
+	if conn.SetDeadline(time.Now().Add(port.WithRTT(Timeout))) != nil {
 		return
 	}
-	var theirs bootstrap.Status
-	if json.NewDecoder(io.LimitReader(conn, maxBytes)).Decode(&theirs) != nil {
-		return // not a sidecar, or it has disconnected
+	var remote bootstrap.Status
+	if json.NewDecoder(io.LimitReader(conn, maxBytes)).Decode(&remote) != nil {
+		return // the caller is not a sidelock node or has disconnected
 	}
 	// An error means that the caller has disconnected. It will probe again.
-	_ = json.NewEncoder(conn).Encode(report(theirs))
+	_ = json.NewEncoder(conn).Encode(report(remote))
 }

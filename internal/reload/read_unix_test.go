@@ -11,15 +11,15 @@ import (
 	"testing"
 )
 
-func TestReadRefusesWhatItCannotReadWholeAndAgain(t *testing.T) {
+func TestRead_IrregularOrOversizedFile_IsRejected(t *testing.T) {
 	dir := t.TempDir()
 	pipe, large := filepath.Join(dir, "pipe"), filepath.Join(dir, "large")
 	must(t, syscall.Mkfifo(pipe, 0o600))
-	must(t, os.WriteFile(large, make([]byte, MaxFile), 0o600))
-	if b, err := Read(large); err != nil || len(b) != MaxFile {
+	must(t, os.WriteFile(large, make([]byte, MaxFileSize), 0o600))
+	if b, err := Read(large); err != nil || len(b) != MaxFileSize {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}
-	must(t, os.WriteFile(large, make([]byte, MaxFile+1), 0o600))
+	must(t, os.WriteFile(large, make([]byte, MaxFileSize+1), 0o600))
 	for file, want := range map[string]string{pipe: "not a regular file", dir: "not a regular file",
 		large: "over the limit"} {
 		if _, err := Read(file); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), file) {

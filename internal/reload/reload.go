@@ -1,9 +1,9 @@
-// Package reload detects that files have new content, so that secrets, keys and certificates can be
-// replaced without a restart. It is not for other modules: any release may change it.
+// Package reload detects changes to the content of files, so that secrets, keys and certificates can be rotated
+// without a restart. It is not intended for use by other modules, and any release may change it.
 //
-// It compares only the content. Kubernetes replaces mounted files by moving a symbolic link,
-// editors write a new file and rename it, and scripts write in place. Modification times may be
-// equal or go back.
+// It compares content rather than metadata. Kubernetes updates mounted files by swapping a symbolic link, editors
+// write a new file and rename it, and scripts write in place, so modification times may stay the same or move
+// backward.
 package reload
 
 import (
@@ -19,75 +19,75 @@ import (
 )
 
 const (
-	Every       = 2 * time.Second // the default interval between two reads of the files
-	RemindEvery = 24 * time.Hour  // how often Follow calls remind while nothing changes
-	MaxFile     = 1 << 20         // the maximum size of a file in bytes
+	DefaultInterval = 2 * time.Second // default polling interval
+	RemindInterval  = 24 * time.Hour  // how often Watch calls remind while nothing changes
+	MaxFileSize     = 1 << 20         // in bytes
 )
 
-// Follow calls load now, and again each time the content of files has changed, until ctx ends. load
-// reads the files and applies their content. If it returns an error, the content that it loaded
-// before stays in effect. If the first load fails, Follow returns the error and does no more.
+// Watch calls load immediately, and again whenever the content of files changes, until ctx is done. load reads the
+// files and applies their content; if it fails, the previously loaded content stays in effect. If the first load
+// fails, Watch returns the error and does not start watching.
 //
-// Follow reads the files at the interval every (0: [Every]). It calls load only after two reads in
-// a row with the same new content. Files that are half written, or missing for a moment, thus cause
-// no call. The call comes within twice every after a change. A file that stays unreadable counts as
-// a change, and so does its return.
+// Watch polls the files at the given interval, or at [DefaultInterval] if it is 0. It calls load only after two
+// consecutive reads return the same new content, so partially written or briefly missing files do not trigger a
+// reload. A change is picked up within two intervals. A file that stays unreadable counts as a change, and so does
+// its becoming readable again.
 //
-// After each load and once a day Follow calls remind with the error of the last load, for the log.
-// It makes one call at a time. The returned channel is closed after the last call.
-func Follow(ctx context.Context, every time.Duration, files []string, load func() error,
-	remind func(fault error)) (<-chan struct{}, error) {
-	loaded := look(files) // before the first load, so that no change is missed
-	fault := load()
-	if fault != nil {
-		return nil, fault
+// After each load, and once a day, Watch calls remind with the error of the last load so that it can be logged.
+// Callbacks are never called concurrently. The returned channel is closed after the last callback returns.
+func Watch(ctx context.Context, interval time.Duration, files []string, load func() error,
+	remind func(loadErr error)) (<-chan struct{}, error) {
+	loaded := readStates(files) // before the first load, so that no change is missed
+	loadErr := load()
+	if loadErr != nil {
+		return nil, loadErr
 	}
 	remind(nil)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		reads, daily := time.NewTicker(cmp.Or(every, Every)), time.NewTicker(RemindEvery)
+		reads, daily := time.NewTicker(cmp.Or(interval, DefaultInterval)), time.NewTicker(RemindInterval)
 		defer reads.Stop()
 		defer daily.Stop()
-		for before := loaded; ; {
+		for previous := loaded; ; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-daily.C:
-				remind(fault)
+				remind(loadErr)
 			case <-reads.C:
-				now := look(files)
-				if slices.Equal(now, before) && !slices.Equal(now, loaded) {
-					loaded, fault = now, load()
-					remind(fault)
+				current := readStates(files)
+				if slices.Equal(current, previous) && !slices.Equal(current, loaded) {
+					loaded, loadErr = current, load()
+					remind(loadErr)
 				}
-				before = now
+				previous = current
 			}
 		}
 	}()
 	return done, nil
 }
 
-// sight is the state of one file at one read.
-type sight struct {
+// fileState is the state of a file at one poll.
+type fileState struct {
 	readable bool
 	sum      [sha256.Size]byte
 }
 
-func look(files []string) []sight {
-	seen := make([]sight, len(files))
+func readStates(files []string) []fileState {
+	states := make([]fileState, len(files))
 	for i, file := range files {
 		if content, err := Read(file); err == nil {
-			seen[i] = sight{true, sha256.Sum256(content)}
+			states[i] = fileState{true, sha256.Sum256(content)}
 		}
 	}
-	return seen
+	return states
 }
 
-// Read returns the content of a regular file of at most MaxFile bytes. It refuses other files,
-// because a pipe could be read only once.
+// Read returns the content of a regular file of at most MaxFileSize bytes. It rejects other file types, because a
+// pipe can be read only once.
 func Read(file string) ([]byte, error) {
-	// Check before opening the file: opening a pipe may block for ever.
+	// Check before opening the file, because opening a pipe may block forever.
 	if info, err := os.Stat(file); err != nil {
 		return nil, err
 	} else if !info.Mode().IsRegular() {
@@ -98,12 +98,12 @@ func Read(file string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, MaxFile+1))
+	content, err := io.ReadAll(io.LimitReader(f, MaxFileSize+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(content) > MaxFile {
-		return nil, fmt.Errorf("%s: %w of %d bytes", file, errTooLarge, MaxFile)
+	if len(content) > MaxFileSize {
+		return nil, fmt.Errorf("%s: %w of %d bytes", file, errTooLarge, MaxFileSize)
 	}
 	return content, nil
 }

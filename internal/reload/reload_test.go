@@ -12,35 +12,35 @@ import (
 
 const tick = 2 * time.Second
 
-// watched is a file under watch in fake time.
-type watched struct {
+// watchedFile is a file that is being watched in fake time.
+type watchedFile struct {
 	t     *testing.T
 	file  string
 	calls atomic.Int32
 }
 
-// watch runs f in fake time with one file, in a directory that a symbolic link leads to.
-func watch(t *testing.T, f func(w *watched)) {
+// withWatchedFile runs f in fake time with a watched file whose directory is reached through a symbolic link.
+func withWatchedFile(t *testing.T, f func(w *watchedFile)) {
 	dir := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "v1"), 0o700))
 	must(t, os.Symlink("v1", filepath.Join(dir, "current")))
 	file := filepath.Join(dir, "current", "file")
 	must(t, os.WriteFile(file, []byte("one"), 0o600))
 	synctest.Test(t, func(t *testing.T) {
-		w := &watched{t: t, file: file}
+		w := &watchedFile{t: t, file: file}
 		ctx, cancel := context.WithCancel(t.Context())
-		done := follow(ctx, t, 0, file, func() { w.calls.Add(1) })
+		done := startWatch(ctx, t, 0, file, func() { w.calls.Add(1) })
 		f(w)
 		cancel()
 		<-done
 	})
 }
 
-// follow calls changed for each load but the first.
-func follow(ctx context.Context, t *testing.T, every time.Duration, file string, changed func()) <-chan struct{} {
+// startWatch watches file and calls changed for every load but the first.
+func startWatch(ctx context.Context, t *testing.T, every time.Duration, file string, changed func()) <-chan struct{} {
 	t.Helper()
 	first := true
-	done, err := Follow(ctx, every, []string{file}, func() error {
+	done, err := Watch(ctx, every, []string{file}, func() error {
 		if !first {
 			changed()
 		}
@@ -51,15 +51,15 @@ func follow(ctx context.Context, t *testing.T, every time.Duration, file string,
 	return done
 }
 
-// after lets n looks pass and says how often the change was told in that time.
-func (w *watched) after(n int) int32 {
+// reloadsDuring waits for n polls and returns the number of reloads in that time.
+func (w *watchedFile) reloadsDuring(n int) int32 {
 	before := w.calls.Load()
 	time.Sleep(time.Duration(n) * tick)
 	synctest.Wait()
 	return w.calls.Load() - before
 }
 
-func (w *watched) write(content string) { must(w.t, os.WriteFile(w.file, []byte(content), 0o600)) }
+func (w *watchedFile) write(content string) { must(w.t, os.WriteFile(w.file, []byte(content), 0o600)) }
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -68,7 +68,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestEveryWayOfReplacingContentIsToldOnce(t *testing.T) {
+func TestWatch_ContentReplaced_ReloadsOnce(t *testing.T) {
 	for name, replace := range map[string]func(t *testing.T, file string){
 		"in place": func(t *testing.T, file string) { must(t, os.WriteFile(file, []byte("two"), 0o600)) },
 		"in place, as long and as old": func(t *testing.T, file string) {
@@ -91,15 +91,15 @@ func TestEveryWayOfReplacingContentIsToldOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			watch(t, func(w *watched) {
-				if n := w.after(3); n != 0 {
+			withWatchedFile(t, func(w *watchedFile) {
+				if n := w.reloadsDuring(3); n != 0 {
 					t.Fatalf("told %d times of no change", n)
 				}
 				replace(t, w.file)
-				if n := w.after(2); n != 1 {
+				if n := w.reloadsDuring(2); n != 1 {
 					t.Fatalf("told %d times within two looks", n)
 				}
-				if n := w.after(10); n != 0 {
+				if n := w.reloadsDuring(10); n != 0 {
 					t.Fatalf("told %d times more of the same change", n)
 				}
 			})
@@ -107,64 +107,64 @@ func TestEveryWayOfReplacingContentIsToldOnce(t *testing.T) {
 	}
 }
 
-func TestTouchedFileIsNoChange(t *testing.T) {
-	watch(t, func(w *watched) {
+func TestWatch_FileTouched_DoesNotReload(t *testing.T) {
+	withWatchedFile(t, func(w *watchedFile) {
 		w.write("one")
 		must(t, os.Chtimes(w.file, time.Now(), time.Now()))
-		if n := w.after(5); n != 0 {
+		if n := w.reloadsDuring(5); n != 0 {
 			t.Fatalf("told %d times", n)
 		}
 	})
 }
 
-func TestFileInTheMiddleOfBeingWrittenIsLeftAlone(t *testing.T) {
-	watch(t, func(w *watched) {
+func TestWatch_PartialWrite_WaitsUntilStable(t *testing.T) {
+	withWatchedFile(t, func(w *watchedFile) {
 		for _, part := range []string{"", "t", "tw", "two"} {
 			w.write(part)
-			if n := w.after(1); n != 0 {
+			if n := w.reloadsDuring(1); n != 0 {
 				t.Fatalf("told at %q, which lasted for one look", part)
 			}
 		}
-		if n := w.after(1); n != 1 {
+		if n := w.reloadsDuring(1); n != 1 {
 			t.Fatalf("told %d times when it had settled", n)
 		}
 	})
 }
 
-func TestFileThatIsAwayForAMomentIsNoChange(t *testing.T) {
-	watch(t, func(w *watched) {
+func TestWatch_FileBrieflyMissing_DoesNotReload(t *testing.T) {
+	withWatchedFile(t, func(w *watchedFile) {
 		must(t, os.Rename(w.file, w.file+".away"))
-		w.after(1)
+		w.reloadsDuring(1)
 		must(t, os.Rename(w.file+".away", w.file))
-		if w.after(5); w.calls.Load() != 0 {
+		if w.reloadsDuring(5); w.calls.Load() != 0 {
 			t.Fatalf("told %d times", w.calls.Load())
 		}
 		must(t, os.Rename(w.file, w.file+".away"))
-		if n := w.after(5); n != 1 {
+		if n := w.reloadsDuring(5); n != 1 {
 			t.Fatalf("told %d times of a file that stays away", n)
 		}
 		must(t, os.Rename(w.file+".away", w.file))
-		if n := w.after(5); n != 1 {
+		if n := w.reloadsDuring(5); n != 1 {
 			t.Fatalf("told %d times of its return", n)
 		}
 	})
 }
 
-func TestChangeAfterTheCallIsNotMissedHoweverSoon(t *testing.T) {
-	watch(t, func(w *watched) {
-		w.write("two") // no look has been but the first, within Follow
-		if n := w.after(2); n != 1 {
+func TestWatch_ChangeRightAfterStart_Reloads(t *testing.T) {
+	withWatchedFile(t, func(w *watchedFile) {
+		w.write("two") // only the initial read in Watch has happened
+		if n := w.reloadsDuring(2); n != 1 {
 			t.Fatalf("told %d times", n)
 		}
 	})
 }
 
-func TestNothingIsToldAfterTheEnd(t *testing.T) {
+func TestWatch_ContextCanceled_StopsReloading(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(file, []byte("one"), 0o600))
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		done := follow(ctx, t, tick, file, func() { t.Error("told") })
+		done := startWatch(ctx, t, tick, file, func() { t.Error("told") })
 		must(t, os.WriteFile(file, []byte("two"), 0o600))
 		time.Sleep(tick + 1)
 		cancel()

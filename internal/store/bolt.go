@@ -20,12 +20,12 @@ import (
 // stateKey is the key of the only record in raft.db.
 const stateKey = "SidelockState"
 
-// bbolt maps its file into memory and trusts the content. With a damaged file it can panic, partly
-// on goroutines that cannot recover, or return an older record. So bbolt never opens a file of an
-// earlier process: findState reads the record, and createState writes it to a new file.
+// bbolt memory-maps its file and trusts the content. With a corrupt file it can return an older record or panic,
+// sometimes on goroutines where the panic cannot be recovered. bbolt therefore never opens a file from an earlier
+// process: findState extracts the record, and createState writes it to a new file.
 
-// createState replaces raft.db by a new file with this state, and opens it. After a crash there is
-// the old file or the complete new one.
+// createState replaces raft.db with a new file that contains s, and opens it. A crash leaves either the old file or
+// the complete new one.
 func (d *Dir) createState(path string, s raftState) error {
 	f, err := openTemp(path)
 	if err != nil {
@@ -37,7 +37,7 @@ func (d *Dir) createState(path string, s raftState) error {
 	if d.db, err = raftboltdb.New(boltOptions(f.Name())); err != nil {
 		if f, openErr := os.Open(f.Name()); openErr == nil {
 			defer f.Close()
-			return cmp.Or(CheckMap(f), err) // bbolt returns "no such device" for a missing mmap
+			return cmp.Or(CheckMap(f), err) // bbolt reports missing mmap support as "no such device"
 		}
 		return err
 	}
@@ -57,8 +57,8 @@ func boltOptions(path string) raftboltdb.Options {
 	}}
 }
 
-// saveState stores the state in one transaction. A panic of bbolt, or a fault on its memory map,
-// becomes a CorruptError.
+// saveState stores the state in one transaction. A panic in bbolt or a fault on its memory map is returned as a
+// CorruptError.
 func (d *Dir) saveState(s raftState) (err error) {
 	path := filepath.Join(d.path, raftFile)
 	raw, err := d.encode(path, s)
@@ -74,8 +74,8 @@ func (d *Dir) saveState(s raftState) (err error) {
 			err = &CorruptError{File: path, Reason: fmt.Sprintf("the file is damaged (%v)", r)}
 		}
 	}()
-	const syncs = 2 // of a transaction of bbolt: its pages, then its meta page
-	began := time.Now()
+	const syncs = 2 // per bbolt transaction: the data pages, then the meta page
+	start := time.Now()
 	if d.options.BeforeSync != nil {
 		for range syncs {
 			d.options.BeforeSync(false)
@@ -84,10 +84,10 @@ func (d *Dir) saveState(s raftState) (err error) {
 	if err := d.db.Set([]byte(stateKey), raw); err != nil {
 		return err
 	}
-	d.saveTook.Store(int64(time.Since(began)))
+	d.lastSaveDuration.Store(int64(time.Since(start)))
 	if d.options.OnFsync != nil {
 		for range syncs {
-			d.options.OnFsync(time.Since(began).Seconds()/syncs, 0)
+			d.options.OnFsync(time.Since(start).Seconds()/syncs, 0)
 		}
 	}
 	return nil
@@ -108,27 +108,27 @@ func (d *Dir) readState(path string) (s raftState, err error) {
 }
 
 const (
-	boltMagic   = 0xED0CDAED
-	boltVersion = 2
-	pageHeader  = 16
+	boltMagic       = 0xED0CDAED
+	boltVersion     = 2
+	pageHeaderBytes = 16
 )
 
-// maxStateBytes is the maximum size of the record. bbolt keeps a bucket of up to a quarter of a page
-// within the page of its parent. The smallest pages have 4 KiB.
+// maxStateBytes is the maximum size of the record. bbolt stores a bucket inline in its parent's page if it takes at
+// most a quarter of a page, and the smallest page size is 4 KiB.
 const maxStateBytes = 900
 
-// findState returns the record in the content of a file that bbolt has written. The record is in
-// the root page of the last transaction. It has a checksum, so the rest of the page does not matter.
+// findState extracts the record from the content of a bbolt file. The record is in the root page of the last
+// transaction. It has its own checksum, so the rest of the page does not matter.
 func findState(content []byte) ([]byte, error) {
-	m, err := readMetas(content)
+	m, err := readLatestMeta(content)
 	if err != nil {
 		return nil, err
 	}
 	size := uint64(m.PageSize)
 	switch {
-	case m.High > uint64(len(content))/size:
-		return nil, fmt.Errorf("%d bytes, but %d pages of %d bytes are in use", len(content), m.High, size)
-	case m.Root >= m.High:
+	case m.HighWaterMark > uint64(len(content))/size:
+		return nil, fmt.Errorf("%d bytes, but %d pages of %d bytes are in use", len(content), m.HighWaterMark, size)
+	case m.Root >= m.HighWaterMark:
 		return nil, fmt.Errorf("page %d is out of bounds", m.Root)
 	}
 	root := content[m.Root*size : (m.Root+1)*size]
@@ -139,18 +139,18 @@ func findState(content []byte) ([]byte, error) {
 	return jsontext.NewDecoder(bytes.NewReader(record)).ReadValue()
 }
 
-// boltMeta is a meta page of bbolt's version 2, in native byte order.
+// boltMeta is a meta page of bbolt format version 2, in native byte order.
 type boltMeta struct {
 	Magic, Version, PageSize, Flags uint32
 	Root, Sequence, Freelist        uint64
-	High                            uint64 // pages from this one on are not in use
+	HighWaterMark                   uint64 // pages from this one on are not in use
 	Transaction, Checksum           uint64
 }
 
-// readMetas reads the newer one of the two meta pages. If one is damaged, the other one is no
-// replacement: it can lack the last transaction, which can be a vote. A power cut does not damage
-// a meta page, because it fits into one sector.
-func readMetas(content []byte) (boltMeta, error) {
+// readLatestMeta returns the newer of the two meta pages. If one is corrupt, the other is not a substitute, because
+// it may be missing the last transaction, which could be a vote. A power failure cannot tear a meta page, since it
+// fits in one sector.
+func readLatestMeta(content []byte) (boltMeta, error) {
 	first, err := readMeta(content, 0)
 	if err != nil {
 		return first, err
@@ -163,12 +163,12 @@ func readMetas(content []byte) (boltMeta, error) {
 }
 
 // readMeta reads the meta page at an offset.
-func readMeta(content []byte, at int) (m boltMeta, err error) {
+func readMeta(content []byte, offset int) (m boltMeta, err error) {
 	size := binary.Size(m)
-	if len(content) < at+pageHeader+size {
+	if len(content) < offset+pageHeaderBytes+size {
 		return m, errors.New("a meta page is cut off")
 	}
-	b := content[at+pageHeader:][:size]
+	b := content[offset+pageHeaderBytes:][:size]
 	sum := fnv.New64a()
 	_, _ = sum.Write(b[:size-8]) // all but the checksum
 	_, err = binary.Decode(b, binary.NativeEndian, &m)

@@ -16,58 +16,57 @@ import (
 )
 
 type Options struct {
-	// Fatal is called once, with the first error after which the process must end: a damaged entry,
-	// or a write that failed or hangs. Afterwards every use of the stores returns that error. Fatal
-	// may be called on any goroutine, including raft's own, so it must not wait for raft to stop.
-	// It is required.
+	// Fatal is called once, with the first error that requires the process to exit: a corrupt entry, or a write that
+	// failed or hangs. All later uses of the stores return that error. Fatal may be called on any goroutine,
+	// including raft's own, so it must not wait for raft to stop. It is required.
 	Fatal func(error)
-	// OnFsync, if set, is called after each StoreLogs with its duration and the number of its entries,
-	// and twice after each write of Raft's term or vote, with half its duration and no entries.
+	// OnFsync, if set, is called after each StoreLogs with its duration and number of entries. It is also called
+	// twice after each write of Raft's term or vote, with half the duration and zero entries.
 	OnFsync func(seconds float64, entries int)
-	// Logger is for events that an operator may want to know. nil: nothing is logged.
+	// Logger receives events of interest to an operator. If it is nil, nothing is logged.
 	Logger *slog.Logger
 	// Release is the version of this build. It is stored in the directory, so that an older release
 	// can tell the operator which release to use.
 	Release string
 
-	// Tests can simulate a disk. LogDir, if set, replaces the directory of the log. BeforeSync, if
-	// set, is called before each sync of the log, and of Raft's term and vote. later is set if
-	// StoreLogs has left the sync to the background.
+	// LogDir and BeforeSync let tests simulate a disk. LogDir, if set, replaces the log directory. BeforeSync, if
+	// set, is called before each sync of the log or of Raft's term and vote; later is true if StoreLogs has left the
+	// sync to the background.
 	LogDir     func(wal.Dir) wal.Dir
 	BeforeSync func(later bool)
 }
 
 // Dir is one open data directory. Its methods are safe for concurrent use.
 type Dir struct {
-	path    string
-	offline bool // see OpenOffline
-	options Options
-	fail    *failure
-	lock    *os.File
-	node    string // ID of the node
-	boot    uint64
+	path      string
+	offline   bool // see OpenOffline
+	options   Options
+	fail      *failStop
+	lock      *os.File
+	nodeID    string
+	bootCount uint64
 
 	wal    *wal.Log
 	db     *raftboltdb.BoltStore
 	log    *Log
-	stable *Stable
+	stable *StableStore
 
-	saveTook atomic.Int64 // see SaveTook
+	lastSaveDuration atomic.Int64 // see LastSaveDuration
 
-	mu     sync.Mutex // held during writes of membership.json and peers.json
-	known  sync.Mutex // also held when member changes, but never during a disk operation
-	member Membership
+	mu         sync.Mutex // held during writes of membership.json and peers.json
+	stateMu    sync.Mutex // also held when membership changes, but never during disk I/O
+	membership Membership
 
-	snapshotAt int64 // time in the ID of the last new snapshot, in Unix milliseconds; guarded by known
+	lastSnapshotMillis int64 // Unix time in the ID of the last snapshot created; guarded by stateMu
 }
 
-// Open opens a data directory for this process alone. It creates the directory if necessary,
-// verifies it, and counts a boot. It returns ErrInUse, a *CorruptError, *FormatError,
-// *UnfinishedError or *DiskError, or an error of the file system. Each error says what to do next.
+// Open opens a data directory for exclusive use by this process. It creates the directory if necessary, verifies it,
+// and increments the boot count. It returns ErrInUse, a *CorruptError, *FormatError, *UnfinishedRecoveryError or
+// *DiskError, or a file system error. Every error includes a remedy.
 func Open(path string, o Options) (*Dir, error) { return openDir(path, o, false) }
 
-// OpenOffline opens the existing directory of a stopped node, to inspect or recover it. It counts
-// no boot, and accepts a directory with an unfinished recovery.
+// OpenOffline opens the existing directory of a stopped node for inspection or recovery. It does not increment the
+// boot count, and it accepts a directory with an unfinished recovery.
 func OpenOffline(path string, o Options) (*Dir, error) { return openDir(path, o, true) }
 
 func openDir(path string, o Options, offline bool) (*Dir, error) {
@@ -78,9 +77,9 @@ func openDir(path string, o Options, offline bool) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	d := &Dir{path: path, offline: offline, options: o, fail: &failure{fatal: o.Fatal}}
+	d := &Dir{path: path, offline: offline, options: o, fail: &failStop{fatal: o.Fatal}}
 	if offline {
-		err = d.mustExist()
+		err = d.checkExists()
 	} else {
 		err = makeDir(path)
 	}
@@ -96,11 +95,11 @@ func openDir(path string, o Options, offline bool) (*Dir, error) {
 	return d, nil
 }
 
-// makeDir creates the directory, durably and accessible only to its owner.
+// makeDir durably creates the directory, accessible only to its owner.
 func makeDir(path string) error {
-	there, err := exists(path)
-	if err == nil && !there {
-		if err = os.MkdirAll(path, privateDir); err == nil {
+	found, err := exists(path)
+	if err == nil && !found {
+		if err = os.MkdirAll(path, privateDirMode); err == nil {
 			err = syncDir(filepath.Dir(path))
 		}
 	}
@@ -110,8 +109,8 @@ func makeDir(path string) error {
 	return nil
 }
 
-// mustExist returns an error if no sidecar has stored data in the directory.
-func (d *Dir) mustExist() error {
+// checkExists returns an error if no node has stored data in the directory.
+func (d *Dir) checkExists() error {
 	err := d.loadMembership()
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s: %w; name the one that `serve` has", d.path, ErrNoDirectory)
@@ -122,7 +121,7 @@ func (d *Dir) mustExist() error {
 func (d *Dir) load() error {
 	err := d.loadMembership()
 	if errors.Is(err, fs.ErrNotExist) {
-		d.node = newNodeID()
+		d.nodeID = newNodeID()
 		err = d.saveMembership(Membership{})
 	}
 	if err == nil {
@@ -131,20 +130,20 @@ func (d *Dir) load() error {
 	if err != nil || d.offline {
 		return err
 	}
-	return d.countBoot()
+	return d.incrementBootCount()
 }
 
-// countBoot counts this opening in raft.db and in the log. If a crash interrupts it, the next
-// opening has the same count, which no peer has heard.
-func (d *Dir) countBoot() error {
+// incrementBootCount increments the boot count in raft.db and in the log. If a crash interrupts it, the next Open
+// reuses the same count, which no peer has seen.
+func (d *Dir) incrementBootCount() error {
 	err := d.stable.update(func(next *raftState) {
 		if !next.Opening {
-			next.Boots, next.Opening = next.Boots+1, true
+			next.BootCount, next.Opening = next.BootCount+1, true
 		}
-		d.boot = next.Boots
+		d.bootCount = next.BootCount
 	})
 	if err == nil {
-		err = d.fail.do(d.log.path, writeLog, func() error { return d.wal.SetBoot(d.boot) })
+		err = d.fail.do(d.log.path, opWriteLog, func() error { return d.wal.SetBootCount(d.bootCount) })
 	}
 	if err == nil {
 		err = d.stable.update(func(next *raftState) { next.Opening = false })
@@ -154,14 +153,14 @@ func (d *Dir) countBoot() error {
 
 func (d *Dir) Path() string { return d.path }
 
-// NodeID returns the ID of the node. It belongs to the directory.
-func (d *Dir) NodeID() string { return d.node }
+// NodeID returns the ID of the node, which is tied to the data directory.
+func (d *Dir) NodeID() string { return d.nodeID }
 
-// Boot returns how often the directory has been opened, this time included. Peers use the count to
-// detect a directory that was rolled back or copied.
-func (d *Dir) Boot() uint64 { return d.boot }
+// BootCount returns the number of times the directory has been opened, including this time. Peers use it to detect a
+// directory that was rolled back or copied.
+func (d *Dir) BootCount() uint64 { return d.bootCount }
 
-// Err returns the error that stopped the store; ErrClosed after Close; otherwise nil.
+// Err returns the error that stopped the store, ErrClosed after Close, or nil.
 func (d *Dir) Err() error { return d.fail.check() }
 
 // Close closes the directory and releases its lock. Close raft first. Later uses return ErrClosed,
@@ -174,7 +173,7 @@ func (d *Dir) Close() error {
 	}
 	d.fail.close()
 	err := d.closeRaft()
-	// Closing the descriptor releases the lock. The file stays: otherwise a second process could
+	// Closing the descriptor releases the lock. The file is left in place, because a second process could otherwise
 	// lock a file that is being removed.
 	return errors.Join(err, d.lock.Close())
 }

@@ -17,65 +17,65 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-func TestIdentityLastsAcrossReopenAndNotAcrossWipe(t *testing.T) {
+func TestNodeID_SurvivesReopenButNotWipe(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	first := d.NodeID()
-	if !regexp.MustCompile("^n_[a-z2-7]{26}$").MatchString(first) || d.Boot() != 1 {
-		t.Fatalf("node %s, boot %d", first, d.Boot())
+	if !regexp.MustCompile("^n_[a-z2-7]{26}$").MatchString(first) || d.BootCount() != 1 {
+		t.Fatalf("node %s, boot %d", first, d.BootCount())
 	}
-	shut(t, d)
-	d, _ = open(t, path)
-	if d.NodeID() != first || d.Boot() != 2 {
-		t.Fatalf("reopened as %s, was %s; boot %d", d.NodeID(), first, d.Boot())
+	mustClose(t, d)
+	d, _ = mustOpen(t, path)
+	if d.NodeID() != first || d.BootCount() != 2 {
+		t.Fatalf("reopened as %s, was %s; boot %d", d.NodeID(), first, d.BootCount())
 	}
-	shut(t, d)
+	mustClose(t, d)
 	if err := os.RemoveAll(path); err != nil {
 		t.Fatal(err)
 	}
-	d, _ = open(t, path)
+	d, _ = mustOpen(t, path)
 	if d.NodeID() == first {
 		t.Fatal("a wiped directory has its old identity")
 	}
 }
 
-func TestDirectoryIsForItsOwnerAlone(t *testing.T) {
+func TestOpen_CreatesOwnerOnlyDirectory(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a", "data")
-	open(t, path)
+	mustOpen(t, path)
 	info, err := os.Stat(path)
 	if err != nil || info.Mode().Perm() != 0o700 {
 		t.Fatalf("%v %v", info.Mode(), err)
 	}
 }
 
-const secondProcess = "STORE_TEST_SECOND_PROCESS"
+const secondProcessEnv = "STORE_TEST_SECOND_PROCESS"
 
 func TestSecondOpenerIsRefused(t *testing.T) {
-	if path := os.Getenv(secondProcess); path != "" {
+	if path := os.Getenv(secondProcessEnv); path != "" {
 		_, err := Open(path, Options{Fatal: func(error) {}})
 		fmt.Printf("in use: %v\n%v\n", errors.Is(err, ErrInUse), err)
 		return
 	}
 	path := t.TempDir()
-	d, _ := open(t, path)
-	if err := refused(t, path); !errors.Is(err, ErrInUse) {
+	d, _ := mustOpen(t, path)
+	if err := mustFailOpen(t, path); !errors.Is(err, ErrInUse) {
 		t.Fatalf("same process: %v", err)
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^TestSecondOpenerIsRefused$")
-	cmd.Env = append(os.Environ(), secondProcess+"="+path)
+	cmd.Env = append(os.Environ(), secondProcessEnv+"="+path)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !bytes.Contains(out, []byte("in use: true")) ||
 		!bytes.Contains(out, fmt.Appendf(nil, "a sidecar already runs here (PID %d). If `sidelock status` is healthy, do nothing.",
 			os.Getpid())) {
 		t.Fatalf("other process: %v\n%s", err, out)
 	}
-	shut(t, d)
-	open(t, path)
+	mustClose(t, d)
+	mustOpen(t, path)
 }
 
-func TestPromiseAndClusterNeverChange(t *testing.T) {
+func TestMembership_PromiseAndCluster_AreImmutable(t *testing.T) {
 	path := t.TempDir()
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	self := d.NodeID()
 	p := Promise{Nodes: []string{self, "n_~"}, Voters: 1}
 	for range 2 {
@@ -89,8 +89,8 @@ func TestPromiseAndClusterNeverChange(t *testing.T) {
 	if err := d.SetJoined("one"); err == nil {
 		t.Fatal("joined before Raft was bootstrapped")
 	}
-	logs, _, _ := d.stores()
-	if err := logs.StoreLog(entry(1)); err != nil {
+	logs, _, _ := d.rawStores()
+	if err := logs.StoreLog(testEntry(1)); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.SetJoined("one"); err != nil {
@@ -108,13 +108,13 @@ func TestPromiseAndClusterNeverChange(t *testing.T) {
 		if m := d.Membership(); !m.Promise.Equal(p) || m.ClusterID != "one" {
 			t.Fatalf("membership %+v", m)
 		}
-		shut(t, d)
-		d, _ = open(t, path)
+		mustClose(t, d)
+		d, _ = mustOpen(t, path)
 	}
 }
 
-func TestImpossiblePromiseIsRefused(t *testing.T) {
-	d, _ := open(t, t.TempDir())
+func TestSetPromise_Invalid_IsRejected(t *testing.T) {
+	d, _ := mustOpen(t, t.TempDir())
 	for _, p := range []Promise{{}, {Nodes: []string{"b", "a"}, Voters: 1}, {Nodes: []string{"a", "a"}, Voters: 1},
 		{Nodes: []string{"a"}, Voters: 2}, {Nodes: []string{"a"}}, {Nodes: make([]string, bootstrap.MaxSize+1), Voters: 1}} {
 		if err := d.SetPromise(p); err == nil {
@@ -123,16 +123,16 @@ func TestImpossiblePromiseIsRefused(t *testing.T) {
 	}
 }
 
-func TestPartlyLostDirectoryIsRefused(t *testing.T) {
+func TestOpen_FileMissing_IsRejected(t *testing.T) {
 	for _, lost := range []string{membershipFile, raftFile} {
 		t.Run(lost, func(t *testing.T) {
 			path := t.TempDir()
-			found(t, path, 3)
+			bootstrapDir(t, path, 3)
 			if err := os.Remove(filepath.Join(path, lost)); err != nil {
 				t.Fatal(err)
 			}
 			var corrupt *CorruptError
-			if err := refused(t, path); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), lost) ||
+			if err := mustFailOpen(t, path); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), lost) ||
 				!strings.Contains(err.Error(), "Way out") {
 				t.Fatal(err)
 			}
@@ -140,59 +140,58 @@ func TestPartlyLostDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-// TestOpen_PromiseLost_IsRefused: a node that forgot its promise could make another one, and two
-// groups could form.
-func TestOpen_PromiseLost_IsRefused(t *testing.T) {
+// A node that lost its promise could make another one, and two clusters could be bootstrapped.
+func TestOpen_PromiseLost_IsRejected(t *testing.T) {
 	path := t.TempDir()
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	if err := d.SetPromise(Promise{Nodes: []string{d.NodeID()}, Voters: 1}); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d)
+	mustClose(t, d)
 	if err := os.Remove(filepath.Join(path, membershipFile)); err != nil {
 		t.Fatal(err)
 	}
-	if err := refused(t, path); !strings.Contains(err.Error(), membershipFile) {
+	if err := mustFailOpen(t, path); !strings.Contains(err.Error(), membershipFile) {
 		t.Fatal(err)
 	}
 }
 
-func TestMemberThatJoinedLaterDoesNotLoseItsLogUnnoticed(t *testing.T) {
+func TestOpen_JoinedMemberLostRaftDB_IsRejected(t *testing.T) {
 	path := t.TempDir()
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	if err := d.SetJoined("cluster"); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d)
+	mustClose(t, d)
 	if err := os.Remove(filepath.Join(path, raftFile)); err != nil {
 		t.Fatal(err)
 	}
-	if err := refused(t, path); !strings.Contains(err.Error(), raftFile) {
+	if err := mustFailOpen(t, path); !strings.Contains(err.Error(), raftFile) {
 		t.Fatal(err)
 	}
 }
 
-func TestFounderWithEmptyLogIsRefused(t *testing.T) {
+func TestOpen_BootstrapVoterWithEmptyRaftDB_IsRejected(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 3)
-	d, _ := open(t, t.TempDir())
+	bootstrapDir(t, path, 3)
+	d, _ := mustOpen(t, t.TempDir())
 	empty := filepath.Join(d.Path(), raftFile)
-	shut(t, d)
-	write(t, filepath.Join(path, raftFile), read(t, empty))
+	mustClose(t, d)
+	mustWriteFile(t, filepath.Join(path, raftFile), mustReadFile(t, empty))
 	var corrupt *CorruptError
-	if err := refused(t, path); !errors.As(err, &corrupt) {
+	if err := mustFailOpen(t, path); !errors.As(err, &corrupt) {
 		t.Fatal(err)
 	}
 }
 
-func TestLogWithoutItsSnapshotIsRefused(t *testing.T) {
+func TestOpen_CompactedLogWithoutSnapshot_IsRejected(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 30)
-	d, _ := open(t, path)
-	logs, _, _ := d.stores()
+	bootstrapDir(t, path, 30)
+	d, _ := mustOpen(t, path)
+	logs, _, _ := d.rawStores()
 	for i := uint64(31); i <= 40; i++ {
-		e := entry(i)
-		e.Data = make([]byte, 200_000) // so that the removal below removes a file
+		e := testEntry(i)
+		e.Data = make([]byte, 200_000) // large enough that the removal below deletes a segment
 		if err := logs.StoreLog(e); err != nil {
 			t.Fatal(err)
 		}
@@ -200,17 +199,17 @@ func TestLogWithoutItsSnapshotIsRefused(t *testing.T) {
 	if err := logs.DeleteRange(1, 39); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d)
-	if err := refused(t, path); !strings.Contains(err.Error(), "snapshot") {
+	mustClose(t, d)
+	if err := mustFailOpen(t, path); !strings.Contains(err.Error(), "snapshot") {
 		t.Fatal(err)
 	}
 }
 
-func TestDamagedOrForeignSmallFilesAreRefusedByName(t *testing.T) {
+func TestOpen_CorruptMembershipFile_ErrorNamesFile(t *testing.T) {
 	for _, name := range []string{membershipFile} {
 		base := t.TempDir()
-		found(t, base, 3)
-		good := read(t, filepath.Join(base, name))
+		bootstrapDir(t, base, 3)
+		good := mustReadFile(t, filepath.Join(base, name))
 		bad := map[string][]byte{
 			"empty":         nil,
 			"half":          good[:len(good)/2],
@@ -219,17 +218,17 @@ func TestDamagedOrForeignSmallFilesAreRefusedByName(t *testing.T) {
 			"other file":    bytes.Replace(good, []byte(`"file": "`), []byte(`"file": "x`), 1),
 			"trailing":      append(bytes.Clone(good), "{}"...),
 		}
-		for i := 0; i < len(good); i += 5 { // a flipped bit, all over the file
+		for i := 0; i < len(good); i += 5 { // flip bits throughout the file
 			b := bytes.Clone(good)
 			b[i] ^= 1 << (i % 8)
 			bad[fmt.Sprintf("byte %d", i)] = b
 		}
 		for what, content := range bad {
-			write(t, filepath.Join(base, name), content)
+			mustWriteFile(t, filepath.Join(base, name), content)
 			d, err := Open(base, Options{Fatal: func(error) {}})
 			if err == nil {
 				same := d.Membership().ClusterID == "cluster" && d.Membership().Promise.Nodes[0] == d.NodeID()
-				shut(t, d)
+				mustClose(t, d)
 				// Insignificant white space may change, and nothing else.
 				if !same || !strings.HasPrefix(what, "byte ") {
 					t.Fatalf("%s, %s: opened\n%s", name, what, content)
@@ -243,59 +242,59 @@ func TestDamagedOrForeignSmallFilesAreRefusedByName(t *testing.T) {
 	}
 }
 
-func TestUnfinishedWriteLeavesTheOldFile(t *testing.T) {
+func TestOpen_InterruptedWrite_KeepsOldFile(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 3)
+	bootstrapDir(t, path, 3)
 	for _, name := range []string{membershipFile, raftFile, peersFile} {
-		write(t, filepath.Join(path, name+".tmp"), []byte(`{"format": 4, "fi`))
+		mustWriteFile(t, filepath.Join(path, name+".tmp"), []byte(`{"format": 4, "fi`))
 	}
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	if d.Membership().ClusterID != "cluster" {
 		t.Fatalf("membership %+v", d.Membership())
 	}
 }
 
-func TestUnfinishedFirstOpenIsNoObstacle(t *testing.T) {
+func TestOpen_InterruptedFirstOpen_Succeeds(t *testing.T) {
 	for _, name := range []string{membershipFile + ".tmp", raftFile + ".tmp", lockFile} {
 		path := t.TempDir()
-		write(t, filepath.Join(path, name), []byte("half"))
-		open(t, path)
+		mustWriteFile(t, filepath.Join(path, name), []byte("half"))
+		mustOpen(t, path)
 	}
 }
 
-func TestPeersAreOnlyAHint(t *testing.T) {
+func TestPeers_MissingOrCorruptFile_IsNotFatal(t *testing.T) {
 	path := t.TempDir()
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	if got := d.Peers(); len(got) != 0 {
 		t.Fatalf("peers %v", got)
 	}
-	if err := d.SavePeers(map[string]peer.Known{"n_a": {Entry: peer.Entry{Name: "a", Address: "127.0.0.1:1"}}}); err != nil {
+	if err := d.SavePeers(map[string]peer.PersistedPeer{"n_a": {Endpoint: peer.Endpoint{Name: "a", Address: "127.0.0.1:1"}}}); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d)
-	d, _ = open(t, path)
+	mustClose(t, d)
+	d, _ = mustOpen(t, path)
 	if got := d.Peers(); got["n_a"].Address != "127.0.0.1:1" {
 		t.Fatalf("peers %v", got)
 	}
-	shut(t, d)
-	write(t, filepath.Join(path, peersFile), []byte("{"))
-	d, _ = open(t, path)
+	mustClose(t, d)
+	mustWriteFile(t, filepath.Join(path, peersFile), []byte("{"))
+	d, _ = mustOpen(t, path)
 	if got := d.Peers(); len(got) != 0 {
 		t.Fatalf("peers %v", got)
 	}
-	if err := d.SavePeers(make(map[string]peer.Known, 0)); err != nil {
+	if err := d.SavePeers(make(map[string]peer.PersistedPeer, 0)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestSavePeers_FullAddressBook_LosesNobody: an address book has up to 4096 nodes, agents included.
-func TestSavePeers_FullAddressBook_LosesNobody(t *testing.T) {
-	d, _ := open(t, t.TempDir())
-	peers := map[string]peer.Known{}
+// A registry holds up to 4096 nodes, including proxies.
+func TestSavePeers_FullRegistry_KeepsAllPeers(t *testing.T) {
+	d, _ := mustOpen(t, t.TempDir())
+	peers := map[string]peer.PersistedPeer{}
 	for range 4096 {
 		id := newNodeID()
-		peers[id] = peer.Known{Entry: peer.Entry{Name: strings.Repeat("n", 128), Address: strings.Repeat("a", 253) + ":65535"},
-			Life: peer.Life{Instance: id, Boot: 1 << 40, Term: 1 << 40, LastIndex: 1 << 60, Committed: 1 << 60}}
+		peers[id] = peer.PersistedPeer{Endpoint: peer.Endpoint{Name: strings.Repeat("n", 128), Address: strings.Repeat("a", 253) + ":65535"},
+			Incarnation: peer.Incarnation{Instance: id, BootCount: 1 << 40, Term: 1 << 40, LastIndex: 1 << 60, Committed: 1 << 60}}
 	}
 	if err := d.SavePeers(peers); err != nil {
 		t.Fatal(err)
@@ -305,22 +304,22 @@ func TestSavePeers_FullAddressBook_LosesNobody(t *testing.T) {
 	}
 }
 
-// TestInterruptedStartsDoNotAddUp: a start counts in raft.db, in the log, and in raft.db again.
-// Each of these starts ends before one of the last two writes.
-func TestInterruptedStartsDoNotAddUp(t *testing.T) {
+// A start writes the boot count to raft.db, to the log, and to raft.db again. Each start here is interrupted before
+// one of the last two writes.
+func TestBootCount_InterruptedStarts_CountOnce(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 3)
+	bootstrapDir(t, path, 3)
 	for range 3 {
-		d := offline(t, path)
+		d := mustOpenOffline(t, path)
 		if err := d.wal.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.countBoot(); err == nil {
+		if err := d.incrementBootCount(); err == nil {
 			t.Fatal("counted without the log")
 		}
 		_ = d.Close()
 
-		d = offline(t, path)
+		d = mustOpenOffline(t, path)
 		save := d.stable.save
 		d.stable.save = func(s raftState) error {
 			if !s.Opening {
@@ -328,22 +327,22 @@ func TestInterruptedStartsDoNotAddUp(t *testing.T) {
 			}
 			return save(s)
 		}
-		if err := d.countBoot(); err == nil {
+		if err := d.incrementBootCount(); err == nil {
 			t.Fatal("counted without the last write")
 		}
 		_ = d.Close()
 	}
 	for want := range uint64(2) {
-		d, _ := open(t, path)
-		if d.Boot() != want+2 {
-			t.Errorf("boot %d, want %d", d.Boot(), want+2)
+		d, _ := mustOpen(t, path)
+		if d.BootCount() != want+2 {
+			t.Errorf("boot %d, want %d", d.BootCount(), want+2)
 		}
-		shut(t, d)
+		mustClose(t, d)
 	}
 }
 
-// A voter's data must not be given up for a full disk.
-func TestRemedy_DirectoryWithData_NamesNoOther(t *testing.T) {
+// A voter's data must not be abandoned because of a full disk.
+func TestRemedy_DirectoryWithData_DoesNotSuggestAnother(t *testing.T) {
 	full := &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}
 	readOnly := &os.PathError{Op: "open", Path: "x", Err: syscall.EROFS}
 	denied := &os.PathError{Op: "open", Path: "x", Err: syscall.EACCES}
@@ -365,13 +364,13 @@ func TestRemedy_DirectoryWithData_NamesNoOther(t *testing.T) {
 	}
 }
 
-func TestOpen_UnusablePlace_SaysWhatToDo(t *testing.T) {
+func TestOpen_UnusablePath_IncludesRemedy(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{file, filepath.Join(file, "data")} {
-		if err := refused(t, path); !strings.HasSuffix(err.Error(), "or choose another with --data-dir") {
+		if err := mustFailOpen(t, path); !strings.HasSuffix(err.Error(), "or choose another with --data-dir") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

@@ -1,27 +1,24 @@
-// Package store keeps the data of one node in one directory:
+// Package store manages the data directory of a node:
 //
 //	lock             locked while a process uses the directory; contains its PID
-//	membership.json  the node ID, the promise of this node at the bootstrap, and the cluster that it
+//	membership.json  the node ID, its bootstrap promise and the cluster that it
 //	                 joined; created with the directory
-//	peers.json       the last known addresses of peers; may be lost
-//	log/             Raft's log (package wal)
-//	raft.db          Raft's term and vote, and how often the directory was opened (raft-boltdb)
-//	snapshots/       Raft's snapshots, each a directory with meta.json and state.bin
+//	peers.json       the last known addresses of peers; safe to lose
+//	log/             the Raft log (package wal)
+//	raft.db          Raft's term and vote, and the boot count (raft-boltdb)
+//	snapshots/       Raft snapshots, each a directory with meta.json and state.bin
 //
-// The node ID in the directory is the Raft server ID. So a node that lost its disk returns as a new
-// member, and cannot vote for a log that it has lost. For the same reason Open refuses a directory
-// with a part that is missing, damaged, older than the others, or from another node. The error says
-// what to do. Open never repairs by guessing.
+// The node ID in the directory is the Raft server ID, so a node that has lost its disk returns as a new member and
+// cannot vote on the basis of a log that it no longer has. For the same reason, Open rejects a directory in which any
+// part is missing, corrupt, older than the others, or from another node. The error includes a remedy. Open never
+// guesses at a repair.
 //
-// A later release can add fields to the JSON files and to the record in raft.db, and the way back to
-// an earlier release stays open:
+// A later release can add fields to the JSON files and to the record in raft.db without preventing a downgrade:
+//   - A release ignores unknown fields and drops them when it rewrites the file, so a new field must be safe to lose.
+//     A later release has to handle files without the field anyway, since earlier releases write them.
+//   - If an earlier release must not run without a field, the file is given a higher format version while the field
+//     is set. Open rejects such a file with an error that names the release that wrote it.
 //
-//   - A release ignores fields that it does not know, and drops them when it writes the file. So a new
-//     field must be one whose loss is safe. A later release must open files without it anyway: those
-//     of earlier releases.
-//   - If an earlier release must not go on without a field, the file gets a greater format while the
-//     field is set. Open refuses such a file, and the error names the release that wrote it.
-//
-// Begin with [Open]. Pass the results of [Dir.RaftStores] and [Dir.Snapshots] to hashicorp/raft.
-// [OpenOffline] opens the directory of a stopped node. [Dir.Recover] turns it into a group of one.
+// Start with [Open], and pass the results of [Dir.RaftStores] and [Dir.Snapshots] to hashicorp/raft. [OpenOffline]
+// opens the directory of a stopped node, and [Dir.Recover] turns it into a single-node cluster.
 package store

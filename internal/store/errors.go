@@ -14,20 +14,21 @@ var ErrInUse = errors.New("data directory is in use")
 
 var ErrClosed = errors.New("data directory is closed")
 
-// ErrMembershipFixed is returned by an attempt to change a promise or a joined cluster.
+// ErrMembershipFixed is returned on an attempt to change the bootstrap promise or the cluster that the node has
+// joined.
 var ErrMembershipFixed = errors.New("membership is already decided and cannot be changed")
 
-// ErrNoDirectory is returned by OpenOffline where there is no data directory.
+// ErrNoDirectory is returned by OpenOffline if there is no data directory at the path.
 var ErrNoDirectory = errors.New("there is no data directory of a sidecar")
 
-// ErrNoMap means that a directory is on a file system without memory maps.
+// ErrNoMap means that a directory is on a file system that does not support mmap.
 var ErrNoMap = errors.New("its file system cannot map files into memory, as shared folders of virtual machines cannot")
 
-// CorruptError means that a file does not contain what was written to it. The node must stop.
-// Otherwise it could apply a wrong entry, or replicate it to others.
+// CorruptError means that a file does not contain what was written to it. The node must stop, or it could apply a
+// wrong entry or replicate it to others.
 type CorruptError struct {
-	File   string // path of the damaged file
-	Index  uint64 // index of the damaged entry; 0 if the error is not about an entry
+	File   string // path of the corrupt file
+	Index  uint64 // index of the corrupt entry; 0 if the error is not about an entry
 	Reason string
 	Err    error // cause, may be nil
 }
@@ -55,13 +56,13 @@ type FormatError struct {
 
 func (e *FormatError) Error() string {
 	return fmt.Sprintf("%s: %s; run %s, or move the whole data directory away to come back as a new member",
-		e.File, e.Reason, named("the release of sidelock that wrote it", e.Release))
+		e.File, e.Reason, withRelease("the release of sidelock that wrote it", e.Release))
 }
 
 func (e *FormatError) Unwrap() error { return e.Err }
 
-// named adds the release to what, if the release is known.
-func named(what, release string) string {
+// withRelease appends the release to what, if the release is known.
+func withRelease(what, release string) string {
 	if release == "" {
 		return what
 	}
@@ -77,22 +78,22 @@ type DiskError struct {
 }
 
 func (e *DiskError) Error() string {
-	look := Remedy(e.Err, false)
+	remedy := Remedy(e.Err, false)
 	if errors.Is(e.Err, ErrNoMap) {
-		return fmt.Sprintf("%s cannot be used: %v; %s", e.File, e.Err, look)
+		return fmt.Sprintf("%s cannot be used: %v; %s", e.File, e.Err, remedy)
 	}
 	if e.Read {
-		return fmt.Sprintf("%s could not be read: %v; the node stops: %s, then start it again", e.File, e.Err, look)
+		return fmt.Sprintf("%s could not be read: %v; the node stops: %s, then start it again", e.File, e.Err, remedy)
 	}
 	return fmt.Sprintf(
 		"%s could not be written: %v; a write that failed is never tried again, so the node stops: %s, then start it again",
-		e.File, e.Err, look)
+		e.File, e.Err, remedy)
 }
 
 func (e *DiskError) Unwrap() error { return e.Err }
 
-// addRemedy adds to an error of the file system what to do about the data directory at dir. The other
-// errors of this package say it already.
+// addRemedy appends a remedy for the data directory dir to a file system error. The other errors of this package
+// already include one.
 func addRemedy(dir string, err error) error {
 	if !errors.As(err, new(*fs.PathError)) {
 		return err
@@ -101,23 +102,23 @@ func addRemedy(dir string, err error) error {
 	return fmt.Errorf("%w; %s", err, Remedy(err, !used && !errors.Is(errUsed, fs.ErrPermission)))
 }
 
-// Remedy returns what to do about an error of the file system. Only a data directory that is new may be
-// elsewhere: the data in another one must not be given up.
+// Remedy returns advice for fixing a file system error. It suggests another location for an inaccessible data
+// directory only if that directory is new, because existing data must not be abandoned.
 func Remedy(err error, isNew bool) string {
-	says := func(no syscall.Errno) bool { // bbolt returns only the text
-		return errors.Is(err, no) || strings.Contains(err.Error(), no.Error())
+	isErrno := func(errno syscall.Errno) bool { // bbolt returns only the text
+		return errors.Is(err, errno) || strings.Contains(err.Error(), errno.Error())
 	}
 	unusable := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)
 	switch {
 	case errors.Is(err, ErrNoMap):
 		return "choose a directory on a local disk with --data-dir"
-	case says(syscall.ENOSPC), says(syscall.EDQUOT):
+	case isErrno(syscall.ENOSPC), isErrno(syscall.EDQUOT):
 		return "make room on the disk"
-	case says(syscall.EFBIG):
+	case isErrno(syscall.EFBIG):
 		return "raise the limit on the size of files (ulimit -f)"
-	case isNew && (unusable || says(syscall.EROFS)): // the image of a container may be read-only
+	case isNew && (unusable || isErrno(syscall.EROFS)): // a container image may be read-only
 		return "make the directory for the sidecar's user, or choose another with --data-dir"
-	case says(syscall.EROFS):
+	case isErrno(syscall.EROFS):
 		return "mount the file system writable"
 	case unusable:
 		return "run this as the user that the sidecar runs as"
@@ -132,5 +133,5 @@ type StallError struct {
 
 func (e *StallError) Error() string {
 	return fmt.Sprintf(
-		"%s: %s has not come back for %s: the disk hangs; look after it (the kernel's log, the storage behind it), then start the node again", e.File, e.What, StallLimit)
+		"%s: %s has not come back for %s: the disk hangs; look after it (the kernel's log, the storage behind it), then start the node again", e.File, e.What, StallTimeout)
 }

@@ -9,28 +9,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recorder is a Fatal that remembers.
-type recorder struct {
+// fatalRecorder records the errors passed to Options.Fatal.
+type fatalRecorder struct {
 	mu   sync.Mutex
 	errs []error
 }
 
-func (r *recorder) fatal(err error) {
+func (r *fatalRecorder) fatal(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.errs = append(r.errs, err)
 }
 
-// all is errs for who reads while something may still fail.
-func (r *recorder) all() []error {
+// snapshotErrs returns a copy of errs, for use while failures may still be reported concurrently.
+func (r *fatalRecorder) snapshotErrs() []error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.errs)
 }
 
-func open(t *testing.T, path string) (*Dir, *recorder) {
+func mustOpen(t *testing.T, path string) (*Dir, *fatalRecorder) {
 	t.Helper()
-	rec := &recorder{}
+	rec := &fatalRecorder{}
 	d, err := Open(path, Options{Fatal: rec.fatal})
 	if err != nil {
 		t.Fatalf("open %s: %v", path, err)
@@ -39,7 +39,7 @@ func open(t *testing.T, path string) (*Dir, *recorder) {
 	return d, rec
 }
 
-func refused(t *testing.T, path string) error {
+func mustFailOpen(t *testing.T, path string) error {
 	t.Helper()
 	d, err := Open(path, Options{Fatal: func(error) {}})
 	if err == nil {
@@ -49,61 +49,61 @@ func refused(t *testing.T, path string) error {
 	return err
 }
 
-func shut(t *testing.T, d *Dir) {
+func mustClose(t *testing.T, d *Dir) {
 	t.Helper()
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func entry(index uint64) *raft.Log {
+func testEntry(index uint64) *raft.Log {
 	return &raft.Log{Index: index, Term: 1 + index/100, Type: raft.LogCommand, Data: []byte{byte(index), 2, 3},
 		Extensions: []byte("ext")}
 }
 
-func entries(first, last uint64) (es []*raft.Log) {
+func testEntries(first, last uint64) (es []*raft.Log) {
 	for i := first; i <= last; i++ {
-		es = append(es, entry(i))
+		es = append(es, testEntry(i))
 	}
 	return es
 }
 
-// found makes a directory of a founding member with the entries 1 to last, closed.
-func found(t *testing.T, path string, last uint64) {
+// bootstrapDir creates and closes the directory of a bootstrap voter with entries 1 through last.
+func bootstrapDir(t *testing.T, path string, last uint64) {
 	t.Helper()
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	if err := d.SetPromise(Promise{Nodes: []string{d.NodeID()}, Voters: 1}); err != nil {
 		t.Fatal(err)
 	}
-	logs, stable, _ := d.stores()
+	logs, stable, _ := d.rawStores()
 	if err := stable.SetUint64([]byte(keyCurrentTerm), 1); err != nil {
 		t.Fatal(err)
 	}
-	if err := logs.StoreLogs(entries(1, last)); err != nil {
+	if err := logs.StoreLogs(testEntries(1, last)); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.SetJoined("cluster"); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d)
+	mustClose(t, d)
 }
 
-// cover adds a snapshot that ends at index to a closed directory.
-func cover(t *testing.T, path string, index uint64, content string) {
+// addSnapshot adds a snapshot that ends at index to a closed directory.
+func addSnapshot(t *testing.T, path string, index uint64, content string) {
 	t.Helper()
-	d, _ := open(t, path)
-	defer shut(t, d)
+	d, _ := mustOpen(t, path)
+	defer mustClose(t, d)
 	s, err := d.Snapshots()
 	if err != nil {
 		t.Fatal(err)
 	}
-	snapshot(t, s, index, content)
+	mustWriteSnapshot(t, s, index, content)
 }
 
-// snapshot writes one, of the term that entry gives its index.
-func snapshot(t *testing.T, s raft.SnapshotStore, index uint64, content string) string {
+// mustWriteSnapshot writes a snapshot with the term that testEntry assigns to index, and returns its ID.
+func mustWriteSnapshot(t *testing.T, s raft.SnapshotStore, index uint64, content string) string {
 	t.Helper()
-	sink, err := s.Create(raft.SnapshotVersionMax, index, entry(index).Term, raft.Configuration{}, 1, nil)
+	sink, err := s.Create(raft.SnapshotVersionMax, index, testEntry(index).Term, raft.Configuration{}, 1, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,8 +116,8 @@ func snapshot(t *testing.T, s raft.SnapshotStore, index uint64, content string) 
 	return sink.ID()
 }
 
-// stores returns what RaftStores returns, without the end of the calling goroutine after an error.
-func (d *Dir) stores() (raft.LogStore, *Stable, *Log) {
+// rawStores is like RaftStores, but the stores do not terminate the calling goroutine after an error.
+func (d *Dir) rawStores() (raft.LogStore, *StableStore, *Log) {
 	cached, err := raft.NewLogCache(CachedEntries, d.log)
 	if err != nil {
 		panic(err)
@@ -125,7 +125,7 @@ func (d *Dir) stores() (raft.LogStore, *Stable, *Log) {
 	return cached, d.stable, d.log
 }
 
-func read(t *testing.T, path string) []byte {
+func mustReadFile(t *testing.T, path string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -134,7 +134,7 @@ func read(t *testing.T, path string) []byte {
 	return b
 }
 
-func write(t *testing.T, path string, b []byte) {
+func mustWriteFile(t *testing.T, path string, b []byte) {
 	t.Helper()
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)

@@ -13,20 +13,20 @@ type Inspection struct {
 	InUse  bool // a process has the directory open
 	Holder int  // PID of that process; 0 if unknown
 
-	// Not set if Fresh:
+	// The remaining fields are not set if Fresh is true.
 	NodeID     string
 	Membership Membership
 }
 
-// Inspect reads the membership in a directory, and changes nothing. Open verifies the other files too. The
-// errors are those of Open, except ErrInUse.
+// Inspect reads the membership in a directory without modifying anything. Unlike Open, it does not verify the other
+// files. It returns the same errors as Open, except ErrInUse.
 func Inspect(path, release string) (in Inspection, err error) {
 	d := &Dir{path: path, options: Options{Release: release}}
 	err = d.loadMembership()
 	if errors.Is(err, fs.ErrNotExist) {
 		return Inspection{Fresh: true}, nil
 	}
-	in.NodeID, in.Membership = d.node, d.member
+	in.NodeID, in.Membership = d.nodeID, d.membership
 	if err != nil {
 		return in, err
 	}

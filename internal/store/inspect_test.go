@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// picture is all that can be seen of a directory, times included.
-func picture(t *testing.T, dir string) string {
+// describeTree returns the names, modes, sizes, modification times and content hashes of everything in a directory.
+func describeTree(t *testing.T, dir string) string {
 	t.Helper()
 	var b strings.Builder
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -25,7 +25,7 @@ func picture(t *testing.T, dir string) string {
 		}
 		fmt.Fprintln(&b, path, info.Mode(), info.Size(), info.ModTime())
 		if e.Type().IsRegular() {
-			fmt.Fprintf(&b, "%x\n", sha256.Sum256(read(t, path)))
+			fmt.Fprintf(&b, "%x\n", sha256.Sum256(mustReadFile(t, path)))
 		}
 		return nil
 	})
@@ -35,41 +35,41 @@ func picture(t *testing.T, dir string) string {
 	return b.String()
 }
 
-func TestInspectionChangesNothing(t *testing.T) {
+func TestInspect_ModifiesNothing(t *testing.T) {
 	missing, empty, sound := filepath.Join(t.TempDir(), "none"), t.TempDir(), t.TempDir()
-	whole(t, sound)
+	createFullDir(t, sound)
 	for what, dir := range map[string]string{"missing": missing, "empty": empty, "sound": sound} {
-		before := picture(t, dir)
+		before := describeTree(t, dir)
 		in, err := Inspect(dir, "1.0.0")
 		if err != nil || in.Fresh != (dir != sound) || in.InUse {
 			t.Errorf("%s: %+v, %v", what, in, err)
 		}
-		if after := picture(t, dir); after != before {
+		if after := describeTree(t, dir); after != before {
 			t.Errorf("%s: it was\n%s\nand is\n%s", what, before, after)
 		}
 	}
-	d, _ := open(t, sound)
+	d, _ := mustOpen(t, sound)
 	in, err := Inspect(sound, "1.0.0")
 	if err != nil || !in.InUse || in.Holder != os.Getpid() || in.NodeID != d.NodeID() ||
 		in.Membership.ClusterID != "cluster" {
 		t.Errorf("of one in use: %+v, %v", in, err)
 	}
-	shut(t, d)
+	mustClose(t, d)
 	if in, err := Inspect(sound, "1.0.0"); err != nil || in.InUse {
 		t.Errorf("of one that was closed: %+v, %v", in, err)
 	}
-	open(t, sound) // nothing is locked any more
+	mustOpen(t, sound) // Inspect has left no lock behind
 }
 
-func TestInspectionTellsOfARecoveryThatWasBegun(t *testing.T) {
+func TestInspect_UnfinishedRecovery_IsReported(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 130)
-	d := offline(t, path)
+	bootstrapDir(t, path, 130)
+	d := mustOpenOffline(t, path)
 	if err := d.beginRecovery("new", 2); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d)
-	var unfinished *UnfinishedError
+	mustClose(t, d)
+	var unfinished *UnfinishedRecoveryError
 	if _, err := Inspect(path, "1.0.0"); !errors.As(err, &unfinished) {
 		t.Errorf("%v", err)
 	}

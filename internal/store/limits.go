@@ -9,19 +9,19 @@ const (
 
 	RetainedSnapshots = 2 // the number of snapshots that are kept
 
-	syncSnapshotBytes = 1 << 20 // how much of a new snapshot is written between two syncs
+	syncSnapshotBytes = 1 << 20 // bytes written to a new snapshot between syncs
 
-	// StallLimit is the maximum duration of one disk operation. After that the process ends. The
-	// transport stops sending long before.
-	StallLimit = 30 * time.Second
+	// StallTimeout is the maximum duration of one disk operation, after which the process exits. The transport stops
+	// sending long before that.
+	StallTimeout = 30 * time.Second
 
-	// heldBytes is how much log is kept for members that are catching up: see Log.Hold. A member that
-	// lacks more needs another snapshot.
-	heldBytes = 256 << 20
+	// maxRetainedLogBytes is how much log is retained for members that are catching up; see Log.SetCompactionFloor. A
+	// member that lags further needs another snapshot.
+	maxRetainedLogBytes = 256 << 20
 
 	MaxReplaced = 16 // the maximum number of stored cluster IDs from before recoveries
 
-	// maxRecordBytes is the maximum size of the JSON files. The largest is peers.json, if the address
-	// book is full (peer.MaxBook).
+	// maxRecordBytes is the maximum size of the JSON files. The largest is peers.json with a full registry
+	// (peer.MaxRegistrySize).
 	maxRecordBytes = 4 << 20
 )

@@ -13,10 +13,10 @@ import (
 
 const lockFile = "lock"
 
-// lockDir locks the directory for this process. The kernel releases the lock when the process ends
-// for any reason, so an old lock file does not matter.
+// lockDir locks the directory for this process. The kernel releases the lock when the process exits for any reason,
+// so a leftover lock file is harmless.
 func lockDir(dir string, offline bool) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDWR|os.O_CREATE, privateFile)
+	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_RDWR|os.O_CREATE, privateFileMode)
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
@@ -38,13 +38,13 @@ func lockDir(dir string, offline bool) (*os.File, error) {
 	return f, nil
 }
 
-// lockedByOther locks f until it is closed, exclusively or shared. It reports whether another
-// process has the lock, and its PID; 0 if that is unknown.
+// lockedByOther tries to take an exclusive or shared lock on f, which is held until f is closed. It reports whether
+// another process holds the lock, and that process's PID or 0 if it is unknown.
 func lockedByOther(f *os.File, shared bool) (inUse bool, holder int, err error) {
 	switch err := tryLock(f, shared); {
 	case errors.Is(err, errLocked):
 		content, _ := io.ReadAll(io.LimitReader(f, 32))
-		holder, _ = strconv.Atoi(strings.TrimSpace(string(content))) // empty for a moment
+		holder, _ = strconv.Atoi(strings.TrimSpace(string(content))) // briefly empty while the holder writes it
 		return true, holder, nil
 	case err != nil:
 		return false, 0, fmt.Errorf("lock %s (does its file system know flock?): %w", f.Name(), err)
@@ -52,14 +52,14 @@ func lockedByOther(f *os.File, shared bool) (inUse bool, holder int, err error) 
 	return false, 0, nil
 }
 
-// Missing returns an error if this directory is no longer at its path, because it was deleted or
-// replaced. The open files still work, but their content is lost when this process ends.
-func (d *Dir) Missing() error {
-	mine, err := d.lock.Stat()
+// CheckPresent returns an error if the directory is no longer at its path because it was deleted or replaced. The
+// open files still work, but their content is lost when this process exits.
+func (d *Dir) CheckPresent() error {
+	opened, err := d.lock.Stat()
 	if err != nil {
 		return nil // the directory is closed
 	}
-	if there, err := os.Stat(d.lock.Name()); err == nil && os.SameFile(mine, there) || err != nil &&
+	if onDisk, err := os.Stat(d.lock.Name()); err == nil && os.SameFile(opened, onDisk) || err != nil &&
 		!errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestEntriesComeBackAsTheyWere(t *testing.T) {
+func TestLog_Entries_RoundTrip(t *testing.T) {
 	path := t.TempDir()
-	d, rec := open(t, path)
-	logs, _, log := d.stores()
-	given := []*raft.Log{entry(1), {Index: 2, Term: 2, Type: raft.LogNoop},
+	d, rec := mustOpen(t, path)
+	logs, _, log := d.rawStores()
+	given := []*raft.Log{testEntry(1), {Index: 2, Term: 2, Type: raft.LogNoop},
 		{Index: 3, Term: 2, Type: raft.LogConfiguration, Data: bytes.Repeat([]byte{7}, 200<<10)}}
 	before := []raft.Log{*given[0], *given[1], *given[2]}
 	if err := logs.StoreLogs(given); err != nil {
@@ -58,20 +58,20 @@ func logFiles(t *testing.T, dir string) []string {
 	return files
 }
 
-// flipIn flips a bit of the file behind a text.
-func flipIn(t *testing.T, file, text string) {
+// flipBitIn flips a bit within the last occurrence of text in a file.
+func flipBitIn(t *testing.T, file, text string) {
 	t.Helper()
-	b := read(t, file)
+	b := mustReadFile(t, file)
 	b[bytes.LastIndex(b, []byte(text))+1] ^= 16
-	write(t, file, b)
+	mustWriteFile(t, file, b)
 }
 
-func TestGetLog_EntryDamagedOnDisk_EndsTheNode(t *testing.T) {
+func TestGetLog_EntryCorruptOnDisk_IsFatal(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 100)
-	d, rec := open(t, path)
-	_, _, log := d.stores()
-	flipIn(t, logFiles(t, path)[0], string(entry(100).Data))
+	bootstrapDir(t, path, 100)
+	d, rec := mustOpen(t, path)
+	_, _, log := d.rawStores()
+	flipBitIn(t, logFiles(t, path)[0], string(testEntry(100).Data))
 	var got raft.Log
 	err := log.GetLog(100, &got)
 	var corrupt *CorruptError
@@ -85,31 +85,31 @@ func TestGetLog_EntryDamagedOnDisk_EndsTheNode(t *testing.T) {
 	if len(rec.errs) != 1 || !errors.Is(rec.errs[0], err) {
 		t.Fatalf("fatal: %v", rec.errs)
 	}
-	if err := log.StoreLog(entry(101)); !errors.Is(err, corrupt) || len(rec.errs) != 1 {
+	if err := log.StoreLog(testEntry(101)); !errors.Is(err, corrupt) || len(rec.errs) != 1 {
 		t.Fatalf("the store went on after a fatal error: %v", err)
 	}
 }
 
-func TestOpen_LogDamaged_NamesFileAndEntry(t *testing.T) {
+func TestOpen_LogCorrupt_NamesFileAndEntry(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 30)
-	flipIn(t, logFiles(t, path)[0], string(entry(20).Data))
+	bootstrapDir(t, path, 30)
+	flipBitIn(t, logFiles(t, path)[0], string(testEntry(20).Data))
 	var corrupt *CorruptError
-	if err := refused(t, path); !errors.As(err, &corrupt) || corrupt.Index != 20 ||
+	if err := mustFailOpen(t, path); !errors.As(err, &corrupt) || corrupt.Index != 20 ||
 		!strings.Contains(err.Error(), "Way out") {
 		t.Fatal(err)
 	}
 }
 
-// faulty is a backend whose disk fails on request.
-type faulty struct {
+// faultyLog is an entryLog whose disk fails on request.
+type faultyLog struct {
 	*raft.InmemStore
 	fail   error
 	during func()
-	size   int64 // of any part of the log
+	size   int64 // returned by SizeAfter for any index
 }
 
-func (f *faulty) StoreLogs(l []*raft.Log) error {
+func (f *faultyLog) StoreLogs(l []*raft.Log) error {
 	if f.during != nil {
 		f.during()
 	}
@@ -119,19 +119,19 @@ func (f *faulty) StoreLogs(l []*raft.Log) error {
 	return f.InmemStore.StoreLogs(l)
 }
 
-func (f *faulty) Append(l []*raft.Log) error { return f.StoreLogs(l) }
-func (f *faulty) Sync() error                { return f.fail }
-func (f *faulty) SizeAfter(uint64) int64     { return f.size }
+func (f *faultyLog) Append(l []*raft.Log) error { return f.StoreLogs(l) }
+func (f *faultyLog) Sync() error                { return f.fail }
+func (f *faultyLog) SizeAfter(uint64) int64     { return f.size }
 
-func (f *faulty) DeleteRange(min, max uint64) error {
+func (f *faultyLog) DeleteRange(min, max uint64) error {
 	if f.fail != nil {
 		return f.fail
 	}
 	return f.InmemStore.DeleteRange(min, max)
 }
 
-// TestDeleteRange_MemberCatchesUp_KeepsWhatItLacks, within a bound.
-func TestDeleteRange_MemberCatchesUp_KeepsWhatItLacks(t *testing.T) {
+// The entries are retained only up to a size limit.
+func TestDeleteRange_LaggingMember_RetainsNeededEntries(t *testing.T) {
 	for _, c := range []struct {
 		what            string
 		held            uint64
@@ -142,13 +142,13 @@ func TestDeleteRange_MemberCatchesUp_KeepsWhatItLacks(t *testing.T) {
 		{"it lacks some", 4, 100, 1, 7, 4},
 		{"it lacks few", 8, 100, 1, 7, 7},
 		{"it lacks all", 1, 100, 1, 7, 1},
-		{"it lacks too much", 4, heldBytes + 1, 1, 7, 7},
+		{"it lacks too much", 4, maxRetainedLogBytes + 1, 1, 7, 7},
 		{"a snapshot replaces the log", 4, 100, 1, 10, 0},
 	} {
-		f := &faulty{InmemStore: raft.NewInmemStore(), size: c.size}
-		l := &Log{inner: f, path: "log", fail: &failure{fatal: func(err error) { t.Error(err) }}}
-		l.Hold(func() uint64 { return c.held })
-		if err := errors.Join(l.StoreLogs(entries(1, 10)), l.DeleteRange(c.min, c.max)); err != nil {
+		f := &faultyLog{InmemStore: raft.NewInmemStore(), size: c.size}
+		l := &Log{inner: f, path: "log", fail: &failStop{fatal: func(err error) { t.Error(err) }}}
+		l.SetCompactionFloor(func() uint64 { return c.held })
+		if err := errors.Join(l.StoreLogs(testEntries(1, 10)), l.DeleteRange(c.min, c.max)); err != nil {
 			t.Fatal(err)
 		}
 		if first, _ := l.FirstIndex(); first != c.first {
@@ -157,24 +157,24 @@ func TestDeleteRange_MemberCatchesUp_KeepsWhatItLacks(t *testing.T) {
 	}
 }
 
-func TestFailedWriteIsFatalAndNeverRetried(t *testing.T) {
+func TestWrite_DiskError_IsFatalAndNotRetried(t *testing.T) {
 	disk := errors.New("input/output error")
-	uses := map[string]func(*Log, *Stable) error{
-		"StoreLogs":   func(l *Log, _ *Stable) error { return l.StoreLog(entry(11)) },
-		"DeleteRange": func(l *Log, _ *Stable) error { return l.DeleteRange(1, 2) },
-		"SaveTerm":    func(_ *Log, s *Stable) error { return setTerm(s, 9) },
-		"vote": func(_ *Log, s *Stable) error {
+	uses := map[string]func(*Log, *StableStore) error{
+		"StoreLogs":   func(l *Log, _ *StableStore) error { return l.StoreLog(testEntry(11)) },
+		"DeleteRange": func(l *Log, _ *StableStore) error { return l.DeleteRange(1, 2) },
+		"SaveTerm":    func(_ *Log, s *StableStore) error { return setTerm(s, 9) },
+		"vote": func(_ *Log, s *StableStore) error {
 			return errors.Join(s.SetUint64([]byte(keyLastVoteTerm), 9), s.Set([]byte(keyLastVoteCand), []byte("n")))
 		},
 	}
 	for what, use := range uses {
 		t.Run(what, func(t *testing.T) {
-			rec := &recorder{}
-			f := &faulty{InmemStore: raft.NewInmemStore()}
-			fail := &failure{fatal: rec.fatal}
+			rec := &fatalRecorder{}
+			f := &faultyLog{InmemStore: raft.NewInmemStore()}
+			fail := &failStop{fatal: rec.fatal}
 			l := &Log{inner: f, path: "log", fail: fail}
-			s := newStable(raftFile, fail, raftState{}, func(raftState) error { return f.fail })
-			if err := l.StoreLogs(entries(1, 10)); err != nil {
+			s := newStableStore(raftFile, fail, raftState{}, func(raftState) error { return f.fail })
+			if err := l.StoreLogs(testEntries(1, 10)); err != nil {
 				t.Fatal(err)
 			}
 			f.fail = disk
@@ -193,27 +193,27 @@ func TestFailedWriteIsFatalAndNeverRetried(t *testing.T) {
 	}
 }
 
-func TestUseAfterCloseIsNotFatal(t *testing.T) {
-	d, rec := open(t, t.TempDir())
-	logs, stable, _ := d.stores()
-	shut(t, d)
+func TestDir_UseAfterClose_IsNotFatal(t *testing.T) {
+	d, rec := mustOpen(t, t.TempDir())
+	logs, stable, _ := d.rawStores()
+	mustClose(t, d)
 	var e raft.Log
-	_, getErr := stable.Get(voteCand)
-	for _, err := range []error{logs.GetLog(1, &e), stable.SetUint64(current, 3), getErr,
+	_, getErr := stable.Get(voteCandKey)
+	for _, err := range []error{logs.GetLog(1, &e), stable.SetUint64(currentTermKey, 3), getErr,
 		d.SetPromise(Promise{Nodes: []string{"a"}, Voters: 1}), d.SetJoined("x"), d.Close()} {
 		if err != nil && !errors.Is(err, ErrClosed) {
 			t.Fatal(err)
 		}
 	}
-	if err := logs.StoreLog(entry(1)); err == nil || len(rec.errs) != 0 {
+	if err := logs.StoreLog(testEntry(1)); err == nil || len(rec.errs) != 0 {
 		t.Fatalf("%v; fatal %v", err, rec.errs)
 	}
 }
 
-func TestBusyShowsEachStoreLogs(t *testing.T) {
-	f := &faulty{InmemStore: raft.NewInmemStore()}
+func TestBusy_ReportsEachStoreLogs(t *testing.T) {
+	f := &faultyLog{InmemStore: raft.NewInmemStore()}
 	fsyncs := 0
-	l := &Log{inner: f, path: "log", fail: &failure{fatal: func(err error) { t.Error(err) }},
+	l := &Log{inner: f, path: "log", fail: &failStop{fatal: func(err error) { t.Error(err) }},
 		onFsync: func(_ float64, n int) { fsyncs += n }}
 	if epoch, _, busy := l.Busy(); busy || epoch != 0 {
 		t.Fatal("busy before the first StoreLogs")
@@ -231,7 +231,7 @@ func TestBusyShowsEachStoreLogs(t *testing.T) {
 		}
 	}
 	for i := range uint64(3) {
-		if err := l.StoreLogs(entries(2*i+1, 2*i+2)); err != nil {
+		if err := l.StoreLogs(testEntries(2*i+1, 2*i+2)); err != nil {
 			t.Fatal(err)
 		}
 		if epoch, _, busy := l.Busy(); busy || epoch != i+1 {
@@ -243,27 +243,26 @@ func TestBusyShowsEachStoreLogs(t *testing.T) {
 	}
 }
 
-// TestStoreLogs_AwaitsEarlierSync_IsBusy: otherwise nobody answers the heartbeats of the next Raft
-// leader while the disk of the last one is slow.
+// Otherwise the next Raft leader's heartbeats would get no response while the previous leader's disk is slow.
 func TestStoreLogs_AwaitsEarlierSync_IsBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &Log{inner: &faulty{InmemStore: raft.NewInmemStore()}, path: "log",
-			fail: &failure{fatal: func(err error) { t.Error(err) }},
+		l := &Log{inner: &faultyLog{InmemStore: raft.NewInmemStore()}, path: "log",
+			fail: &failStop{fatal: func(err error) { t.Error(err) }},
 			beforeSync: func(later bool) {
 				if later {
 					time.Sleep(2 * time.Second)
 				}
 			}}
-		l.SyncLater(func(e []*raft.Log) bool { return e[0].Index == 1 })
+		l.SetDeferredSync(func(e []*raft.Log) bool { return e[0].Index == 1 })
 		calls := 0
 		l.OnBusy(func() { calls++ })
 		began := time.Now()
-		if err := l.StoreLog(entry(1)); err != nil {
+		if err := l.StoreLog(testEntry(1)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
 		go func() {
-			if err := l.StoreLog(entry(2)); err != nil {
+			if err := l.StoreLog(testEntry(2)); err != nil {
 				t.Error(err)
 			}
 		}()
@@ -281,65 +280,64 @@ func TestStoreLogs_AwaitsEarlierSync_IsBusy(t *testing.T) {
 	})
 }
 
-// scripted is a log whose background syncs take a second and have these results.
-type scripted struct {
-	*faulty
+// slowSyncLog is a log whose background syncs take a second and return the given results.
+type slowSyncLog struct {
+	*faultyLog
 	results chan error
 }
 
-func (s scripted) Sync() error {
+func (s slowSyncLog) Sync() error {
 	time.Sleep(time.Second)
 	return <-s.results
 }
 
-// TestSyncLater_SyncFails_EntryIsNeverDurable: the next write must not hide the failure.
-func TestSyncLater_SyncFails_EntryIsNeverDurable(t *testing.T) {
+// The next write must not hide the failure.
+func TestDeferredSync_SyncFails_EntryIsNeverDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		rec, broken, results := &recorder{}, errors.New("input/output error"), make(chan error, 2)
+		rec, broken, results := &fatalRecorder{}, errors.New("input/output error"), make(chan error, 2)
 		results <- nil
 		results <- broken
-		l := &Log{inner: scripted{&faulty{InmemStore: raft.NewInmemStore()}, results}, path: "log",
-			fail: &failure{fatal: rec.fatal}}
-		l.SyncLater(func(e []*raft.Log) bool { return e[0].Index > 1 })
-		if err := l.StoreLog(entry(1)); err != nil || l.Durable() != math.MaxUint64 || l.AwaitDurable(1) != nil {
+		l := &Log{inner: slowSyncLog{&faultyLog{InmemStore: raft.NewInmemStore()}, results}, path: "log",
+			fail: &failStop{fatal: rec.fatal}}
+		l.SetDeferredSync(func(e []*raft.Log) bool { return e[0].Index > 1 })
+		if err := l.StoreLog(testEntry(1)); err != nil || l.Durable() != math.MaxUint64 || l.AwaitDurable(1) != nil {
 			t.Fatalf("%v, durable to %d", err, l.Durable())
 		}
 		began := time.Now()
-		if err := l.StoreLog(entry(2)); err != nil || l.Durable() != 1 || l.AwaitDurable(1) != nil ||
+		if err := l.StoreLog(testEntry(2)); err != nil || l.Durable() != 1 || l.AwaitDurable(1) != nil ||
 			time.Since(began) != 0 {
 			t.Fatalf("%v, durable to %d after %v", err, l.Durable(), time.Since(began))
 		}
 		if _, is := l.Writing(); !is {
 			t.Error("the sync is not reported")
 		}
-		if err := l.StoreLog(entry(3)); err != nil || l.Durable() != 2 || time.Since(began) != time.Second {
+		if err := l.StoreLog(testEntry(3)); err != nil || l.Durable() != 2 || time.Since(began) != time.Second {
 			t.Fatalf("%v, durable to %d after %v", err, l.Durable(), time.Since(began))
 		}
 		if err := l.AwaitDurable(3); !errors.Is(err, broken) {
 			t.Errorf("%v", err)
 		}
-		if err := l.StoreLog(entry(4)); !errors.Is(err, broken) || l.Durable() != 2 || len(rec.errs) != 1 {
+		if err := l.StoreLog(testEntry(4)); !errors.Is(err, broken) || l.Durable() != 2 || len(rec.errs) != 1 {
 			t.Errorf("%v, durable to %d, fatal %v", err, l.Durable(), rec.errs)
 		}
 	})
 }
 
-// shrinking is a log whose last entry is removed after each LastIndex.
-type shrinking struct{ entryLog }
+// shrinkingLog is a log whose last entry is removed after each LastIndex.
+type shrinkingLog struct{ entryLog }
 
-func (s shrinking) LastIndex() (uint64, error) {
+func (s shrinkingLog) LastIndex() (uint64, error) {
 	last, err := s.entryLog.LastIndex()
 	return last, errors.Join(err, s.DeleteRange(last, last))
 }
 
-// TestReach_LogShrinksMeanwhile_IsNotZero: a node that reports less than before is refused by its
-// peers, and stops.
-func TestReach_LogShrinksMeanwhile_IsNotZero(t *testing.T) {
+// A node that reports less progress than before is rejected by its peers and stops.
+func TestStoredTermAndIndex_ConcurrentTruncation_IsNotZero(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 3)
-	d, _ := open(t, path)
-	d.log.inner = shrinking{d.log.inner}
-	if term, last := d.Reach(); term != 1 || last != 3 {
+	bootstrapDir(t, path, 3)
+	d, _ := mustOpen(t, path)
+	d.log.inner = shrinkingLog{d.log.inner}
+	if term, last := d.StoredTermAndIndex(); term != 1 || last != 3 {
 		t.Errorf("term %d and entry %d, want 1 and 3", term, last)
 	}
 }

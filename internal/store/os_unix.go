@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errLocked is the error of tryLock if another process has the lock.
+// errLocked is returned by tryLock if another process holds the lock.
 var errLocked error = unix.EWOULDBLOCK
 
-// tryLock locks a file until it is closed, exclusively or shared.
+// tryLock takes an exclusive or shared lock on f without blocking. The lock is held until f is closed.
 func tryLock(f *os.File, shared bool) error {
 	how := unix.LOCK_EX
 	if shared {
@@ -32,7 +32,7 @@ func Space(dir string) (free, size int64, err error) {
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
 }
 
-// CheckMap returns an [ErrNoMap] if the file system of f cannot map files into memory, which raft.db needs.
+// CheckMap returns [ErrNoMap] if the file system of f does not support mmap, which raft.db needs.
 func CheckMap(f *os.File) error {
 	m, err := unix.Mmap(int(f.Fd()), 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// After a change of the user ID, as with `docker run --user`, the group's rights are enough.
-func TestKeepOwner_FileOfAnotherUser_IsNoError(t *testing.T) {
+// After a change of user ID, as with `docker run --user`, group permissions are sufficient.
+func TestPreserveOwner_FileOfAnotherUser_Succeeds(t *testing.T) {
 	f, err := os.CreateTemp(t.TempDir(), "")
 	if err != nil {
 		t.Fatal(err)
@@ -17,7 +17,7 @@ func TestKeepOwner_FileOfAnotherUser_IsNoError(t *testing.T) {
 	defer f.Close()
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // the thread ends with this goroutine
+		runtime.LockOSThread() // the thread exits with this goroutine
 		const user = 70000
 		if os.Geteuid() == 0 {
 			if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, user, user, user); errno != 0 {
@@ -25,7 +25,7 @@ func TestKeepOwner_FileOfAnotherUser_IsNoError(t *testing.T) {
 				return
 			}
 		}
-		done <- keepOwner(f, "/") // belongs to root
+		done <- preserveOwner(f, "/") // belongs to root
 	}()
 	if err := <-done; err != nil {
 		t.Error(err)

@@ -11,31 +11,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// counter is a state machine that counts what it applied.
-type counter struct{ n int }
+// counterFSM is a state machine that counts what it applied.
+type counterFSM struct{ n int }
 
-func (c *counter) Apply(*raft.Log) any                 { c.n++; return c.n }
-func (c *counter) Snapshot() (raft.FSMSnapshot, error) { return &counter{c.n}, nil }
-func (c *counter) Restore(r io.ReadCloser) error {
+func (c *counterFSM) Apply(*raft.Log) any                 { c.n++; return c.n }
+func (c *counterFSM) Snapshot() (raft.FSMSnapshot, error) { return &counterFSM{c.n}, nil }
+func (c *counterFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	_, err := fmt.Fscan(r, &c.n)
 	return err
 }
-func (c *counter) Release() {}
-func (c *counter) Persist(s raft.SnapshotSink) error {
+func (c *counterFSM) Release() {}
+func (c *counterFSM) Persist(s raft.SnapshotSink) error {
 	if _, err := fmt.Fprint(s, c.n); err != nil {
 		return err
 	}
 	return s.Close()
 }
 
-// TestRaftLivesOnTheStores runs a group of one through bootstrap, applies, a
-// snapshot that empties the front of the log, and restarts.
-func TestRaftLivesOnTheStores(t *testing.T) {
+// This test runs a single-node cluster through bootstrap, applies, a snapshot that compacts the log, and restarts.
+func TestRaftStores_BootstrapSnapshotRestart_KeepState(t *testing.T) {
 	path := t.TempDir()
 	want := 0
 	for boot := range 3 {
-		d, rec := open(t, path)
+		d, rec := mustOpen(t, path)
 		logs, stable, _ := d.RaftStores()
 		snaps, err := d.Snapshots()
 		if err != nil {
@@ -59,7 +58,7 @@ func TestRaftLivesOnTheStores(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		fsm := &counter{}
+		fsm := &counterFSM{}
 		r, err := raft.NewRaft(conf, fsm, logs, stable, snaps, trans)
 		if err != nil {
 			t.Fatal(err)
@@ -85,35 +84,35 @@ func TestRaftLivesOnTheStores(t *testing.T) {
 		if err := r.Shutdown().Error(); err != nil {
 			t.Fatal(err)
 		}
-		shut(t, d)
+		mustClose(t, d)
 		if len(rec.errs) != 0 {
 			t.Fatal(rec.errs)
 		}
 	}
 }
 
-// slowly is a state machine for one command. Its snapshots wait for proceed before they are written.
-type slowly struct {
-	counter
+// blockingSnapshotFSM is a state machine for one command. Its snapshots wait for proceed before they are written.
+type blockingSnapshotFSM struct {
+	counterFSM
 	applied, writing, proceed chan struct{}
 }
 
-func (s *slowly) Apply(l *raft.Log) any {
+func (s *blockingSnapshotFSM) Apply(l *raft.Log) any {
 	defer close(s.applied)
-	return s.counter.Apply(l)
+	return s.counterFSM.Apply(l)
 }
 
-func (s *slowly) Snapshot() (raft.FSMSnapshot, error) { return s, nil }
-func (s *slowly) Persist(sink raft.SnapshotSink) error {
+func (s *blockingSnapshotFSM) Snapshot() (raft.FSMSnapshot, error) { return s, nil }
+func (s *blockingSnapshotFSM) Persist(sink raft.SnapshotSink) error {
 	close(s.writing)
 	<-s.proceed
-	return s.counter.Persist(sink)
+	return s.counterFSM.Persist(sink)
 }
 
-// Guard 21: a follower writes a snapshot while its leader sends a newer one. raft would then take the
-// older one for its last snapshot.
-func TestSnapshots_OlderEndsAfterInstalled_RaftKeepsNewer(t *testing.T) {
-	d, rec := open(t, t.TempDir())
+// A follower is writing its own snapshot while the leader sends a newer one. Without the workaround, raft would treat
+// the older one as its latest.
+func TestSnapshots_OlderFinishesAfterInstall_RaftKeepsNewer(t *testing.T) {
+	d, rec := mustOpen(t, t.TempDir())
 	logs, stable, _ := d.RaftStores()
 	snaps, err := d.Snapshots()
 	if err != nil {
@@ -125,7 +124,7 @@ func TestSnapshots_OlderEndsAfterInstalled_RaftKeepsNewer(t *testing.T) {
 	_, leader := raft.NewInmemTransport("leader")
 	leader.Connect(at, trans)
 	conf.HeartbeatTimeout, conf.ElectionTimeout = time.Hour, time.Hour // no election on a busy machine
-	fsm := &slowly{applied: make(chan struct{}), writing: make(chan struct{}), proceed: make(chan struct{})}
+	fsm := &blockingSnapshotFSM{applied: make(chan struct{}), writing: make(chan struct{}), proceed: make(chan struct{})}
 	r, err := raft.NewRaft(conf, fsm, logs, stable, snaps, trans)
 	if err != nil {
 		t.Fatal(err)
@@ -154,7 +153,7 @@ func TestSnapshots_OlderEndsAfterInstalled_RaftKeepsNewer(t *testing.T) {
 	if err := older.Error(); err == nil {
 		t.Error("the older snapshot counts")
 	}
-	if last := r.Stats()["last_snapshot_index"]; last != "50" || len(rec.all()) != 0 {
-		t.Errorf("the last snapshot ends at %s, fatal %v", last, rec.all())
+	if last := r.Stats()["last_snapshot_index"]; last != "50" || len(rec.snapshotErrs()) != 0 {
+		t.Errorf("the last snapshot ends at %s, fatal %v", last, rec.snapshotErrs())
 	}
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// recordFormat is the greatest format of the small JSON files that this release understands. The
-// comment of this package says when to increase it.
+// recordFormat is the highest format version of the small JSON files that this release understands. The package
+// comment explains when to increase it.
 const recordFormat = 1
 
-// record is the envelope of the small JSON files. Its checksum detects a flipped bit, which could
-// turn a node ID into another valid one. Its node ID detects a valid file from another directory.
-// The ID of this node is the one in membership.json.
-type record struct {
+// envelope wraps the content of the small JSON files. Its checksum detects a flipped bit, which could turn a node ID
+// into another valid one. Its node ID detects a valid file from another directory; membership.json determines the ID
+// of this node.
+type envelope struct {
 	Format   int            `json:"format"`
 	File     string         `json:"file"`
-	Node     string         `json:"node"`              // ID of the node whose file it is
+	Node     string         `json:"node"`              // ID of the node that owns the file
 	Release  string         `json:"release,omitempty"` // the release of sidelock that wrote it; for information only
 	Checksum string         `json:"checksum"`          // of all the other fields
 	Body     jsontext.Value `json:"body"`
@@ -31,7 +31,7 @@ type record struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum returns the checksum of a record, with the fields that only a later release knows.
+// checksum returns the checksum of a record, including any fields added by a later release.
 func checksum(raw []byte) string {
 	var fields map[string]jsontext.Value
 	_ = json.Unmarshal(raw, &fields) // the caller has decoded or encoded the record
@@ -46,7 +46,7 @@ func (d *Dir) encode(path string, v any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", path, err)
 	}
-	rec := record{Format: recordFormat, File: filepath.Base(path), Node: d.node, Release: d.options.Release, Body: body}
+	rec := envelope{Format: recordFormat, File: filepath.Base(path), Node: d.nodeID, Release: d.options.Release, Body: body}
 	raw, err := json.Marshal(rec)
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", path, err)
@@ -73,15 +73,15 @@ func (d *Dir) readRecord(path string, v any) error {
 
 // decode verifies raw, which is the content of the file at path, and decodes it into v.
 func (d *Dir) decode(path string, raw []byte, v any) error {
-	var rec record
+	var rec envelope
 	if err := json.Unmarshal(raw, &rec); err != nil {
 		return &CorruptError{File: path, Reason: fmt.Sprintf("is damaged or cut off: %v", err), Err: err}
 	}
-	sum, node := checksum(raw), d.node
+	sum, node := checksum(raw), d.nodeID
 	switch {
 	case rec.Format > recordFormat:
 		return &FormatError{File: path, Reason: fmt.Sprintf("has format %d, %s knows %d", rec.Format,
-			named("this release", d.options.Release), recordFormat), Release: rec.Release}
+			withRelease("this release", d.options.Release), recordFormat), Release: rec.Release}
 	case rec.File != filepath.Base(path):
 		return &FormatError{File: path, Reason: fmt.Sprintf("has the content of %q", rec.File)}
 	case node != "" && rec.Node != node:
@@ -95,15 +95,15 @@ func (d *Dir) decode(path string, raw []byte, v any) error {
 		return &FormatError{File: path, Reason: fmt.Sprintf("not understood: %v", err), Release: rec.Release, Err: err}
 	}
 	if node == "" {
-		d.node = rec.Node
+		d.nodeID = rec.Node
 	}
 	return nil
 }
 
-// write replaces the file at path durably. After a crash the file has the old content or the new
-// one. When write returns nil, it has the new one. Any error has been reported to Fatal.
-func (d *Dir) write(path string, v any) error {
-	return d.fail.do(path, task{what: "a write"}, func() error {
+// writeRecord atomically and durably replaces the file at path. After a crash the file has either the old or the new
+// content, and once writeRecord returns nil it has the new content. Any error has been reported to Fatal.
+func (d *Dir) writeRecord(path string, v any) error {
+	return d.fail.do(path, diskOp{description: "a write"}, func() error {
 		raw, err := d.encode(path, v)
 		if err != nil {
 			return err
@@ -135,17 +135,17 @@ func writeFile(path string, content []byte, durable bool) error {
 
 // openTemp opens an empty temporary file that will replace the one at path.
 func openTemp(path string) (*os.File, error) {
-	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFile)
+	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
 	if err != nil {
 		return nil, err
 	}
-	return f, keepOwner(f, path)
+	return f, preserveOwner(f, path)
 }
 
-// keepOwner gives f the owner of the file at path, which f replaces, if root runs this program. Without
-// it, a command that root runs on the directory of a stopped sidecar would change the owner. Other users
-// may not give files away. They can replace a file of another user if their group may write the directory.
-func keepOwner(f *os.File, path string) error {
+// preserveOwner gives f the owner of the file at path, which f replaces, if this process runs as root. Otherwise a
+// command that root runs on the directory of a stopped node would change the owner. Other users may not change
+// ownership, although they can replace another user's file if the directory is writable by their group.
+func preserveOwner(f *os.File, path string) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
@@ -165,11 +165,11 @@ func keepOwner(f *os.File, path string) error {
 
 // All files and directories are accessible only to their owner.
 const (
-	privateFile = 0o600
-	privateDir  = 0o700
+	privateFileMode = 0o600
+	privateDirMode  = 0o700
 )
 
-// syncDir makes the names in a directory durable.
+// syncDir makes the entries of a directory durable.
 func syncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
@@ -178,7 +178,7 @@ func syncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// exists reports whether there is a file at path. It returns an error if that is uncertain.
+// exists reports whether there is a file at path. It returns an error if that cannot be determined.
 func exists(path string) (bool, error) {
 	_, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {

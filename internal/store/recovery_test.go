@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// offline opens a directory that must be there.
-func offline(t *testing.T, path string) *Dir {
+// mustOpenOffline opens an existing directory with OpenOffline.
+func mustOpenOffline(t *testing.T, path string) *Dir {
 	t.Helper()
-	rec := &recorder{}
+	rec := &fatalRecorder{}
 	d, err := OpenOffline(path, Options{Fatal: rec.fatal})
 	if err != nil {
 		t.Fatalf("open %s: %v", path, err)
@@ -21,56 +21,56 @@ func offline(t *testing.T, path string) *Dir {
 	return d
 }
 
-// alone are the entries that a recovery adds in these tests.
-func alone(term, index uint64) []*raft.Log {
+// recoveryEntries returns the entries that a recovery adds in these tests.
+func recoveryEntries(term, index uint64) []*raft.Log {
 	return []*raft.Log{{Index: index, Term: term, Type: raft.LogConfiguration, Data: []byte("alone")},
 		{Index: index + 1, Term: term, Data: []byte("tokens")}}
 }
 
-// crashes are the points at which a recovery may be cut off, by what it had written by then.
-var crashes = map[string]func(*Dir) error{
+// recoveryCrashPoints are the points at which a recovery can be interrupted, keyed by its last completed write.
+var recoveryCrashPoints = map[string]func(*Dir) error{
 	"nothing":  func(*Dir) error { return nil },
 	"decision": func(d *Dir) error { return d.beginRecovery("new", 2) },
 	"term": func(d *Dir) error {
-		return errors.Join(d.beginRecovery("new", 2), setTerm(d.stable, d.member.Recovering.Term))
+		return errors.Join(d.beginRecovery("new", 2), setTerm(d.stable, d.membership.Recovering.Term))
 	},
 	"entries": func(d *Dir) error {
 		if err := errors.Join(d.beginRecovery("new", 2),
-			setTerm(d.stable, d.member.Recovering.Term)); err != nil {
+			setTerm(d.stable, d.membership.Recovering.Term)); err != nil {
 			return err
 		}
-		return d.log.StoreLogs(alone(d.member.Recovering.Term, 131))
+		return d.log.StoreLogs(recoveryEntries(d.membership.Recovering.Term, 131))
 	},
 }
 
-func TestRecoveryThatWasCutOffGoesOnAndIsRefusedUntilThen(t *testing.T) {
-	for what, crash := range crashes {
+func TestRecover_Interrupted_BlocksOpenAndResumes(t *testing.T) {
+	for what, crash := range recoveryCrashPoints {
 		t.Run(what, func(t *testing.T) {
 			path := t.TempDir()
-			found(t, path, 130)
-			d := offline(t, path)
+			bootstrapDir(t, path, 130)
+			d := mustOpenOffline(t, path)
 			if err := crash(d); err != nil {
 				t.Fatal(err)
 			}
-			shut(t, d)
+			mustClose(t, d)
 			if what != "nothing" {
-				var unfinished *UnfinishedError
-				if err := refused(t, path); !errors.As(err, &unfinished) ||
+				var unfinished *UnfinishedRecoveryError
+				if err := mustFailOpen(t, path); !errors.As(err, &unfinished) ||
 					!strings.Contains(err.Error(), "sidelock recover --data-dir "+path) {
 					t.Fatalf("a half recovered directory: %v", err)
 				}
 			}
-			d = offline(t, path)
-			id, err := d.Recover("second", alone)
+			d = mustOpenOffline(t, path)
+			id, err := d.Recover("second", recoveryEntries)
 			if err != nil {
 				t.Fatal(err)
 			}
-			shut(t, d)
-			want := "new" // as was decided first
+			mustClose(t, d)
+			want := "new" // the ID chosen by the first attempt
 			if what == "nothing" {
 				want = "second"
 			}
-			d, _ = open(t, path)
+			d, _ = mustOpen(t, path)
 			checkRecovered(t, d, want)
 			if id != want {
 				t.Errorf("recovered as %q, said %q", want, id)
@@ -82,11 +82,11 @@ func TestRecoveryThatWasCutOffGoesOnAndIsRefusedUntilThen(t *testing.T) {
 func checkRecovered(t *testing.T, d *Dir, id string) {
 	t.Helper()
 	m := d.Membership()
-	if m.ClusterID != id || !slices.Equal(m.Replaced, []string{"cluster"}) || m.Recovering != nil || !m.Logged ||
+	if m.ClusterID != id || !slices.Equal(m.Replaced, []string{"cluster"}) || m.Recovering != nil || !m.LogInitialized ||
 		m.Promise == nil || !m.Promise.Equal(Promise{Nodes: []string{d.NodeID()}, Voters: 1}) {
 		t.Errorf("membership %+v", m)
 	}
-	logs, stable, _ := d.stores()
+	logs, stable, _ := d.rawStores()
 	last, err := logs.LastIndex()
 	if err != nil || last != 132 {
 		t.Errorf("the log ends at %d: %v", last, err)
@@ -97,11 +97,11 @@ func checkRecovered(t *testing.T, d *Dir, id string) {
 	}
 	for i := uint64(1); i <= 130; i++ {
 		var e raft.Log
-		if err := logs.GetLog(i, &e); err != nil || e.Term != entry(i).Term {
+		if err := logs.GetLog(i, &e); err != nil || e.Term != testEntry(i).Term {
 			t.Fatalf("entry %d: %+v %v", i, e, err)
 		}
 	}
-	for i, want := range alone(3, 131) {
+	for i, want := range recoveryEntries(3, 131) {
 		var e raft.Log
 		if err := logs.GetLog(131+uint64(i), &e); err != nil || e.Term != 3 || e.Type != want.Type ||
 			string(e.Data) != string(want.Data) {
@@ -110,12 +110,12 @@ func checkRecovered(t *testing.T, d *Dir, id string) {
 	}
 }
 
-func TestSecondRecoveryRemembersAllThatWereReplaced(t *testing.T) {
+func TestRecover_Repeated_RecordsReplacedClusters(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 3)
+	bootstrapDir(t, path, 3)
 	for i := range MaxReplaced + 3 {
-		d := offline(t, path)
-		if _, err := d.Recover(string(rune('a'+i)), alone); err != nil {
+		d := mustOpenOffline(t, path)
+		if _, err := d.Recover(string(rune('a'+i)), recoveryEntries); err != nil {
 			t.Fatal(err)
 		}
 		m := d.Membership()
@@ -123,38 +123,38 @@ func TestSecondRecoveryRemembersAllThatWereReplaced(t *testing.T) {
 			m.Replaced[0] != string(rune('a'+i-1)) {
 			t.Fatalf("round %d: %+v", i, m)
 		}
-		shut(t, d)
+		mustClose(t, d)
 	}
 }
 
-// TestRecoveryGoesOnBehindASnapshot: the log may be empty, or end before the snapshot does.
-func TestRecoveryGoesOnBehindASnapshot(t *testing.T) {
+// The log may be empty or may end before the snapshot.
+func TestRecover_SnapshotAheadOfLog_AppendsAfterSnapshot(t *testing.T) {
 	for _, last := range []uint64{0, 20} {
 		path := t.TempDir()
-		found(t, path, 30)
-		cover(t, path, 50, "state")
-		d, _ := open(t, path)
-		logs, _, _ := d.stores()
+		bootstrapDir(t, path, 30)
+		addSnapshot(t, path, 50, "state")
+		d, _ := mustOpen(t, path)
+		logs, _, _ := d.rawStores()
 		if err := logs.DeleteRange(last+1, 30); err != nil {
 			t.Fatal(err)
 		}
-		shut(t, d)
-		d = offline(t, path)
-		if term, index, err := d.Last(); err != nil || term != 1 || index != 50 {
+		mustClose(t, d)
+		d = mustOpenOffline(t, path)
+		if term, index, err := d.LastEntry(); err != nil || term != 1 || index != 50 {
 			t.Fatalf("last entry: term %d, index %d, %v", term, index, err)
 		}
-		if _, err := d.Recover("new", alone); err != nil {
+		if _, err := d.Recover("new", recoveryEntries); err != nil {
 			t.Fatal(err)
 		}
-		shut(t, d)
-		d, _ = open(t, path)
+		mustClose(t, d)
+		d, _ = mustOpen(t, path)
 		if at, err := d.log.LastIndex(); err != nil || at != 52 {
 			t.Fatalf("the log ends at %d: %v", at, err)
 		}
 	}
 }
 
-func TestOfflineMakesNothingAndCountsNothing(t *testing.T) {
+func TestOpenOffline_CreatesNothingAndKeepsBootCount(t *testing.T) {
 	path := t.TempDir()
 	if _, err := OpenOffline(path, Options{Fatal: func(error) {}}); !errors.Is(err, ErrNoDirectory) ||
 		!strings.Contains(err.Error(), path) {
@@ -163,13 +163,13 @@ func TestOfflineMakesNothingAndCountsNothing(t *testing.T) {
 	if there, err := exists(path + "/" + lockFile); there || err != nil {
 		t.Fatalf("something was made: %v", err)
 	}
-	found(t, path, 3)
-	shut(t, offline(t, path))
-	d, _ := open(t, path)
-	if d.Boot() != 2 {
-		t.Errorf("boot %d", d.Boot())
+	bootstrapDir(t, path, 3)
+	mustClose(t, mustOpenOffline(t, path))
+	d, _ := mustOpen(t, path)
+	if d.BootCount() != 2 {
+		t.Errorf("boot %d", d.BootCount())
 	}
-	if _, err := d.Recover("new", alone); err == nil {
+	if _, err := d.Recover("new", recoveryEntries); err == nil {
 		t.Error("a directory that serves was recovered")
 	}
 	if _, err := OpenOffline(path, Options{Fatal: func(error) {}}); !errors.Is(err, ErrInUse) ||
@@ -178,24 +178,24 @@ func TestOfflineMakesNothingAndCountsNothing(t *testing.T) {
 	}
 }
 
-func TestFreshDirectoryIsNotRecovered(t *testing.T) {
+func TestRecover_FreshDirectory_Fails(t *testing.T) {
 	path := t.TempDir()
-	d, _ := open(t, path)
-	shut(t, d)
-	d = offline(t, path)
-	if _, err := d.Recover("new", alone); err == nil || !strings.Contains(err.Error(), "no cluster") {
+	d, _ := mustOpen(t, path)
+	mustClose(t, d)
+	d = mustOpenOffline(t, path)
+	if _, err := d.Recover("new", recoveryEntries); err == nil || !strings.Contains(err.Error(), "no cluster") {
 		t.Fatal(err)
 	}
 }
 
-func TestRecoveredUnused_LeaderWritesEntry_IsFalse(t *testing.T) {
+func TestIsUnusedSinceRecovery_LeaderWritesEntry_IsFalse(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 3)
-	d := offline(t, path)
-	defer shut(t, d)
+	bootstrapDir(t, path, 3)
+	d := mustOpenOffline(t, path)
+	defer mustClose(t, d)
 	check := func(want bool, when string) {
 		t.Helper()
-		if unused, err := d.RecoveredUnused(); err != nil || unused != want {
+		if unused, err := d.IsUnusedSinceRecovery(); err != nil || unused != want {
 			t.Errorf("%s: %v, %v", when, unused, err)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sink writes one snapshot. Raft uses it from one goroutine.
-type sink struct {
-	store  *snapshots
+// snapshotSink writes one snapshot. Raft uses it from one goroutine.
+type snapshotSink struct {
+	store  *snapshotStore
 	meta   snapshotMeta
 	dir    string // the temporary directory
 	file   *os.File
@@ -25,21 +25,21 @@ type sink struct {
 	unsynced int // bytes written since the last sync
 }
 
-var _ raft.SnapshotSink = (*sink)(nil)
+var _ raft.SnapshotSink = (*snapshotSink)(nil)
 
-// Create begins a snapshot. List and Open ignore the snapshot until Close.
-func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
+// Create starts a new snapshot. List and Open ignore it until its sink is closed.
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
 	_ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("snapshot version %d: only %d is kept", version, raft.SnapshotVersionMax)
 	}
-	id := s.newID(term, index)
-	k := &sink{store: s, dir: filepath.Join(s.path, id+unfinishedExt), sum: crc32.New(castagnoli)}
+	id := s.newSnapshotID(term, index)
+	k := &snapshotSink{store: s, dir: filepath.Join(s.path, id+unfinishedExt), sum: crc32.New(castagnoli)}
 	k.meta.SnapshotMeta = raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: conf,
 		ConfigurationIndex: confIndex}
 	err := k.do(func() (err error) {
-		if err = os.Mkdir(k.dir, privateDir); err == nil {
-			k.file, err = os.OpenFile(filepath.Join(k.dir, stateFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFile)
+		if err = os.Mkdir(k.dir, privateDirMode); err == nil {
+			k.file, err = os.OpenFile(filepath.Join(k.dir, stateFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
 		}
 		return err
 	})
@@ -51,17 +51,17 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 }
 
 // do runs one disk operation. An error stops the store.
-func (k *sink) do(operation func() error) error {
-	return k.store.fail.do(k.dir, writeSnapshot, operation)
+func (k *snapshotSink) do(operation func() error) error {
+	return k.store.fail.do(k.dir, opWriteSnapshot, operation)
 }
 
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// flush writes to the file, and updates the checksum and the size. It syncs the file every
-// syncSnapshotBytes, because a sync of the log can wait for all data that is not on the disk yet.
-func (k *sink) flush(b []byte) (n int, err error) {
+// flush writes to the file and updates the checksum and size. It syncs the file every syncSnapshotBytes, because a
+// sync of the log may have to wait for all unwritten data on the disk.
+func (k *snapshotSink) flush(b []byte) (n int, err error) {
 	err = k.do(func() error {
 		n, err = k.file.Write(b)
 		if k.unsynced += n; err == nil && k.unsynced >= syncSnapshotBytes {
@@ -75,13 +75,13 @@ func (k *sink) flush(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (k *sink) ID() string { return k.meta.ID }
+func (k *snapshotSink) ID() string { return k.meta.ID }
 
-func (k *sink) Write(b []byte) (int, error) { return k.buffer.Write(b) }
+func (k *snapshotSink) Write(b []byte) (int, error) { return k.buffer.Write(b) }
 
 // Close makes the snapshot durable and complete, and removes the oldest ones beyond
 // RetainedSnapshots. It returns an error if there is a newer snapshot.
-func (k *sink) Close() error {
+func (k *snapshotSink) Close() error {
 	if k.done {
 		return nil
 	}
@@ -89,12 +89,12 @@ func (k *sink) Close() error {
 	if err := errors.Join(k.buffer.Flush(), k.do(k.file.Sync), k.file.Close()); err != nil {
 		return err
 	}
-	if err := k.store.stable.saveNow(); err != nil { // a snapshot must not name a term that this node could forget
+	if err := k.store.stable.saveTermNow(); err != nil { // a snapshot must not contain a term that is not durable
 		return err
 	}
 	k.meta.Checksum = k.sum.Sum32()
 	// This also syncs the directory, and with it the name of the state file.
-	if err := k.store.write(filepath.Join(k.dir, metaFile), k.meta); err != nil {
+	if err := k.store.writeRecord(filepath.Join(k.dir, metaFile), k.meta); err != nil {
 		return err
 	}
 	err := k.do(func() error {
@@ -113,10 +113,10 @@ func (k *sink) Close() error {
 	return k.checkNewest()
 }
 
-// checkNewest returns an error if there is a newer snapshot: the Raft leader has sent it while this
-// node wrote its own. After a success, raft would take this one for its last snapshot. As a leader
-// it could not send the entries after the newer one to a follower whose log ends there (guard 21).
-func (k *sink) checkNewest() error {
+// checkNewest returns an error if there is a newer snapshot, which happens when the Raft leader sends one while this
+// node is writing its own. If Close succeeded, raft would treat the older snapshot as its latest. As a leader, it
+// could then not send the entries after the newer snapshot to a follower whose log ends there.
+func (k *snapshotSink) checkNewest() error {
 	newest, err := k.store.newest()
 	if err == nil && newest.Index > k.meta.Index {
 		err = fmt.Errorf("snapshot %s is not needed: the Raft leader has sent a newer one, %s", k.meta.ID, newest.ID)
@@ -124,7 +124,7 @@ func (k *sink) checkNewest() error {
 	return err
 }
 
-func (k *sink) Cancel() error {
+func (k *snapshotSink) Cancel() error {
 	if k.done {
 		return nil
 	}

@@ -22,54 +22,52 @@ const (
 	unfinishedExt = ".tmp"
 )
 
-// snapshots stores Raft's snapshots. Each has its own directory, which gets its final name when the
-// snapshot is complete. It replaces raft.FileSnapshotStore, which has these faults:
-//
-//   - Its meta.json has no checksum. A flipped digit could assign the state to another index.
-//   - It silently skips a damaged snapshot and uses the one before, although the log has a gap
-//     after that. This store lists only the newest snapshot, and damage to it ends the node. raft
-//     also falls back to older snapshots if the state machine refuses one.
-//   - It allows a retry of a failed write.
-type snapshots struct {
+// snapshotStore stores Raft's snapshots. Each has its own directory, which is given its final name when the snapshot
+// is complete. It replaces raft.FileSnapshotStore, which has these problems:
+//   - Its meta.json has no checksum, so a flipped digit could assign the state to another index.
+//   - It silently skips a corrupt snapshot and uses the previous one, although the log has a gap after that one. Raft
+//     also falls back to older snapshots if the state machine rejects one. This store lists only the newest snapshot
+//     and stops the node if it is corrupt.
+//   - It allows a failed write to be retried.
+type snapshotStore struct {
 	*Dir
 	path string
 }
 
-var _ raft.SnapshotStore = (*snapshots)(nil)
+var _ raft.SnapshotStore = (*snapshotStore)(nil)
 
-// snapshotMeta is meta.json.
+// snapshotMeta is the content of meta.json.
 type snapshotMeta struct {
 	raft.SnapshotMeta
 	Checksum uint32 // of state.bin, CRC32C
 }
 
-// newID returns the ID of a new snapshot, which is the name of its directory. IDs sort from old to new. A
-// follower can receive a snapshot of the entry of which it has just taken one, in the same millisecond. The
-// second one then gets a later time.
-func (d *Dir) newID(term, index uint64) string {
-	d.known.Lock()
-	defer d.known.Unlock()
-	d.snapshotAt = max(d.snapshotAt+1, time.Now().UnixMilli())
-	return fmt.Sprintf("%010d-%016d-%013d", term, index, d.snapshotAt)
+// newSnapshotID returns the ID for a new snapshot, which is also the name of its directory. IDs sort from oldest to
+// newest. A follower may take a snapshot and receive one for the same entry within one millisecond, in which case the
+// second gets a later timestamp.
+func (d *Dir) newSnapshotID(term, index uint64) string {
+	d.stateMu.Lock()
+	defer d.stateMu.Unlock()
+	d.lastSnapshotMillis = max(d.lastSnapshotMillis+1, time.Now().UnixMilli())
+	return fmt.Sprintf("%010d-%016d-%013d", term, index, d.lastSnapshotMillis)
 }
 
 var validSnapshotID = regexp.MustCompile(`^\d{10}-\d{16}-\d{13}$`)
 
-var writeSnapshot = task{what: "a write of a snapshot"}
+var opWriteSnapshot = diskOp{description: "a write of a snapshot"}
 
-// Snapshots returns the store of Raft's snapshots. It keeps RetainedSnapshots, lists only the
-// newest one, and verifies the checksum of a whole snapshot when opening it. Damage and failed
-// writes are reported to Fatal.
+// Snapshots returns the store for Raft's snapshots. It keeps RetainedSnapshots of them, lists only the newest, and
+// verifies the checksum of the whole snapshot when opening it. Corruption and failed writes are reported to Fatal.
 //
-// Call Snapshots before each start of raft, and not while raft runs: it removes incomplete
-// snapshots, and a log that the newest snapshot replaces.
+// Call Snapshots before each start of raft, and never while raft is running, because it removes incomplete snapshots
+// and a log that the newest snapshot supersedes.
 func (d *Dir) Snapshots() (raft.SnapshotStore, error) {
 	s := d.snapshots()
 	if d.offline {
 		return s, nil // read-only: do not remove incomplete snapshots
 	}
-	err := d.fail.do(s.path, writeSnapshot, func() error {
-		if err := errors.Join(os.MkdirAll(s.path, privateDir), syncDir(d.path)); err != nil {
+	err := d.fail.do(s.path, opWriteSnapshot, func() error {
+		if err := errors.Join(os.MkdirAll(s.path, privateDirMode), syncDir(d.path)); err != nil {
 			return err
 		}
 		return s.removeUnfinished()
@@ -80,12 +78,12 @@ func (d *Dir) Snapshots() (raft.SnapshotStore, error) {
 	return s, err
 }
 
-func (d *Dir) snapshots() *snapshots {
-	return &snapshots{Dir: d, path: filepath.Join(d.path, snapshotsDir)}
+func (d *Dir) snapshots() *snapshotStore {
+	return &snapshotStore{Dir: d, path: filepath.Join(d.path, snapshotsDir)}
 }
 
 // ids returns the IDs of the complete snapshots, the oldest first. It ignores other names.
-func (s *snapshots) ids() ([]string, error) {
+func (s *snapshotStore) ids() ([]string, error) {
 	entries, err := os.ReadDir(s.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("look for snapshots: %w", err)
@@ -100,7 +98,7 @@ func (s *snapshots) ids() ([]string, error) {
 }
 
 // newest returns the metadata of the newest snapshot. If there is none, its Index is 0.
-func (s *snapshots) newest() (snapshotMeta, error) {
+func (s *snapshotStore) newest() (snapshotMeta, error) {
 	ids, err := s.ids()
 	if err != nil || len(ids) == 0 {
 		return snapshotMeta{}, err
@@ -109,7 +107,7 @@ func (s *snapshots) newest() (snapshotMeta, error) {
 }
 
 // meta reads and verifies meta.json of one snapshot.
-func (s *snapshots) meta(id string) (m snapshotMeta, err error) {
+func (s *snapshotStore) meta(id string) (m snapshotMeta, err error) {
 	path := filepath.Join(s.path, id, metaFile)
 	err = s.readRecord(path, &m)
 	switch {
@@ -122,7 +120,7 @@ func (s *snapshots) meta(id string) (m snapshotMeta, err error) {
 }
 
 // List returns the newest snapshot, if there is one.
-func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	if err := s.fail.check(); err != nil {
 		return nil, err
 	}
@@ -138,7 +136,7 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 
 // Open returns a snapshot after verifying its checksum. If there is no such snapshot any more, Open
 // returns fs.ErrNotExist, which is not fatal.
-func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err := s.fail.check(); err != nil {
 		return nil, nil, err
 	}
@@ -146,13 +144,13 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err == nil {
 		return &m.SnapshotMeta, f, nil
 	}
-	if there, unknown := exists(filepath.Join(s.path, id)); unknown == nil && !there {
+	if found, statErr := exists(filepath.Join(s.path, id)); statErr == nil && !found {
 		return nil, nil, fmt.Errorf("snapshot %s: %w", id, fs.ErrNotExist)
 	}
 	return nil, nil, s.fail.report(err)
 }
 
-func (s *snapshots) open(id string) (m snapshotMeta, f *os.File, err error) {
+func (s *snapshotStore) open(id string) (m snapshotMeta, f *os.File, err error) {
 	if m, err = s.meta(id); err != nil {
 		return m, nil, err
 	}
@@ -182,7 +180,7 @@ func (s *snapshots) open(id string) (m snapshotMeta, f *os.File, err error) {
 }
 
 // removeOld removes the oldest snapshots beyond RetainedSnapshots.
-func (s *snapshots) removeOld() error {
+func (s *snapshotStore) removeOld() error {
 	ids, err := s.ids()
 	for ; err == nil && len(ids) > RetainedSnapshots; ids = ids[1:] {
 		err = s.remove(ids[0])
@@ -190,7 +188,7 @@ func (s *snapshots) removeOld() error {
 	return err
 }
 
-func (s *snapshots) removeUnfinished() error {
+func (s *snapshotStore) removeUnfinished() error {
 	entries, err := os.ReadDir(s.path)
 	for _, e := range entries {
 		id, unfinished := strings.CutSuffix(e.Name(), unfinishedExt)
@@ -201,7 +199,7 @@ func (s *snapshots) removeUnfinished() error {
 	return err
 }
 
-func (s *snapshots) remove(name string) error {
+func (s *snapshotStore) remove(name string) error {
 	s.options.Logger.Debug("removing a snapshot that is not needed", "name", name)
 	return os.RemoveAll(filepath.Join(s.path, name))
 }

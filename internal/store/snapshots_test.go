@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func snapshotsOf(t *testing.T, d *Dir) raft.SnapshotStore {
+func mustSnapshotStore(t *testing.T, d *Dir) raft.SnapshotStore {
 	t.Helper()
 	s, err := d.Snapshots()
 	if err != nil {
@@ -22,7 +22,7 @@ func snapshotsOf(t *testing.T, d *Dir) raft.SnapshotStore {
 	return s
 }
 
-func begin(t *testing.T, s raft.SnapshotStore, index uint64) raft.SnapshotSink {
+func mustCreateSink(t *testing.T, s raft.SnapshotStore, index uint64) raft.SnapshotSink {
 	t.Helper()
 	conf := raft.Configuration{Servers: []raft.Server{{ID: "n_a", Address: "n_a", Suffrage: raft.Nonvoter}}}
 	k, err := s.Create(raft.SnapshotVersionMax, index, 4, conf, 2, nil)
@@ -32,15 +32,15 @@ func begin(t *testing.T, s raft.SnapshotStore, index uint64) raft.SnapshotSink {
 	return k
 }
 
-// TestSnapshotComesBackAsItWas with all that raft asks of it.
-func TestSnapshotComesBackAsItWas(t *testing.T) {
-	d, rec := open(t, t.TempDir())
-	s := snapshotsOf(t, d)
+// The round trip includes all the metadata that raft needs.
+func TestSnapshots_RoundTrip(t *testing.T) {
+	d, rec := mustOpen(t, t.TempDir())
+	s := mustSnapshotStore(t, d)
 	if list, err := s.List(); err != nil || len(list) != 0 {
 		t.Fatalf("%v %v", list, err)
 	}
 	content := strings.Repeat("the state", 20_000)
-	k := begin(t, s, 7)
+	k := mustCreateSink(t, s, 7)
 	for i := 0; i < len(content); i += 1000 {
 		if _, err := io.WriteString(k, content[i:i+1000]); err != nil {
 			t.Fatal(err)
@@ -68,13 +68,13 @@ func TestSnapshotComesBackAsItWas(t *testing.T) {
 	}
 }
 
-// TestTwoSnapshotsMayGrowAtOnce: one that is taken, and one that the leader sends.
-func TestTwoSnapshotsMayGrowAtOnce(t *testing.T) {
+// A node may be taking its own snapshot while the leader sends another.
+func TestSnapshots_ConcurrentSinks_NewestWins(t *testing.T) {
 	path := t.TempDir()
-	found(t, path, 30)
-	d, _ := open(t, path)
-	s := snapshotsOf(t, d)
-	taken, sent, left := begin(t, s, 10), begin(t, s, 20), begin(t, s, 30)
+	bootstrapDir(t, path, 30)
+	d, _ := mustOpen(t, path)
+	s := mustSnapshotStore(t, d)
+	taken, sent, left := mustCreateSink(t, s, 10), mustCreateSink(t, s, 20), mustCreateSink(t, s, 30)
 	if _, err := io.WriteString(sent, "b"); err != nil {
 		t.Fatal(err)
 	}
@@ -93,9 +93,9 @@ func TestTwoSnapshotsMayGrowAtOnce(t *testing.T) {
 	if _, err := io.WriteString(left, "c"); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d) // and left was never finished
-	d, _ = open(t, path)
-	snapshotsOf(t, d)
+	mustClose(t, d) // left is never finished
+	d, _ = mustOpen(t, path)
+	mustSnapshotStore(t, d)
 	names, err := os.ReadDir(filepath.Join(path, snapshotsDir))
 	if err != nil || len(names) != 2 {
 		t.Fatalf("%v %v", names, err)
@@ -105,21 +105,21 @@ func TestTwoSnapshotsMayGrowAtOnce(t *testing.T) {
 	}
 }
 
-// A follower may be sent the snapshot that it is taking or has just taken, all in one millisecond.
+// Within one millisecond, a follower may receive the same snapshot that it is taking or has just taken.
 func TestSnapshots_SameEntryAndMillisecond_AllSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, rec := open(t, t.TempDir())
-		s := snapshotsOf(t, d)
+		d, rec := mustOpen(t, t.TempDir())
+		s := mustSnapshotStore(t, d)
 		write := func(k raft.SnapshotSink, content string) {
 			_, err := io.WriteString(k, content)
 			if err := errors.Join(err, k.Close()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		first, second := begin(t, s, 7), begin(t, s, 7)
+		first, second := mustCreateSink(t, s, 7), mustCreateSink(t, s, 7)
 		write(first, "first")
 		write(second, "second")
-		third := begin(t, s, 7)
+		third := mustCreateSink(t, s, 7)
 		write(third, "third")
 		list, err := s.List()
 		if err != nil || len(list) != 1 || list[0].ID != third.ID() || len(rec.errs) != 0 {
@@ -136,10 +136,10 @@ func TestSnapshots_SameEntryAndMillisecond_AllSucceed(t *testing.T) {
 	})
 }
 
-func TestCancelledSnapshotLeavesNothing(t *testing.T) {
-	d, rec := open(t, t.TempDir())
-	s := snapshotsOf(t, d)
-	k := begin(t, s, 10)
+func TestSnapshots_Cancel_LeavesNoFiles(t *testing.T) {
+	d, rec := mustOpen(t, t.TempDir())
+	s := mustSnapshotStore(t, d)
+	k := mustCreateSink(t, s, 10)
 	if _, err := io.WriteString(k, "x"); err != nil {
 		t.Fatal(err)
 	}
@@ -152,16 +152,16 @@ func TestCancelledSnapshotLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestSnapshotThatCannotBeWrittenEndsTheNode: raft would only log it, and try again.
-func TestSnapshotThatCannotBeWrittenEndsTheNode(t *testing.T) {
-	fails := map[string]func(k *sink) error{
-		"write": func(k *sink) error { _, err := k.Write(make([]byte, 1<<20)); return err },
-		"sync":  func(k *sink) error { return k.Close() },
+// Raft itself would only log the error and retry.
+func TestSnapshots_WriteFails_IsFatal(t *testing.T) {
+	fails := map[string]func(k *snapshotSink) error{
+		"write": func(k *snapshotSink) error { _, err := k.Write(make([]byte, 1<<20)); return err },
+		"sync":  func(k *snapshotSink) error { return k.Close() },
 	}
 	for what, fail := range fails {
-		d, rec := open(t, t.TempDir())
-		k := begin(t, snapshotsOf(t, d), 10).(*sink)
-		if err := k.file.Close(); err != nil { // the disk is gone
+		d, rec := mustOpen(t, t.TempDir())
+		k := mustCreateSink(t, mustSnapshotStore(t, d), 10).(*snapshotSink)
+		if err := k.file.Close(); err != nil { // simulates a failed disk
 			t.Fatal(err)
 		}
 		err := fail(k)
@@ -177,14 +177,14 @@ func TestSnapshotThatCannotBeWrittenEndsTheNode(t *testing.T) {
 }
 
 // A node must not start in a term below that of its snapshot: it could vote or lead in that term again.
-func TestSnapshot_TermInMemory_IsStoredBefore(t *testing.T) {
+func TestSnapshots_TermInMemory_IsStoredFirst(t *testing.T) {
 	path := t.TempDir()
-	d, _ := open(t, path)
+	d, _ := mustOpen(t, path)
 	_, stable, _ := d.RaftStores()
 	if err := stable.SetUint64([]byte(keyCurrentTerm), 4); err != nil {
 		t.Fatal(err)
 	}
-	if err := begin(t, snapshotsOf(t, d), 9).Close(); err != nil {
+	if err := mustCreateSink(t, mustSnapshotStore(t, d), 9).Close(); err != nil {
 		t.Fatal(err)
 	}
 	if term := d.stable.storedTerm(); term < 4 {

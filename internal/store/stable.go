@@ -12,12 +12,12 @@ const raftFile = "raft.db"
 
 // raftState is the only record in raft.db.
 type raftState struct {
-	Boots   uint64 `json:"boots"`             // how often the directory was opened
-	Opening bool   `json:"opening,omitempty"` // the log may not have the last count yet
+	BootCount uint64 `json:"boots"`             // number of times the directory was opened
+	Opening   bool   `json:"opening,omitempty"` // the log may not have the latest count yet
 
 	Term      uint64 `json:"term"`
-	VoteTerm  uint64 `json:"vote_term,omitempty"` // of the last vote; 0: none
-	Candidate string `json:"candidate,omitempty"` // of the last vote
+	VoteTerm  uint64 `json:"vote_term,omitempty"` // term of the last vote; 0 if there was none
+	Candidate string `json:"candidate,omitempty"` // candidate of the last vote
 }
 
 // The keys that raft uses.
@@ -27,54 +27,52 @@ const (
 	keyLastVoteCand = "LastVoteCand"
 )
 
-// Stable stores Raft's term and vote in raft.db. All methods are safe for concurrent use.
+// StableStore stores Raft's term and vote in raft.db. All methods are safe for concurrent use.
 //
-// hashicorp/raft writes a vote in three steps: the term, the term of the vote, its candidate. Stable
-// stores all three in one transaction, when raft writes the candidate, for two reasons:
+// hashicorp/raft writes a vote in three steps: the term, the term of the vote, and the candidate. StableStore stores
+// all three in one transaction when raft writes the candidate, for two reasons:
+//   - A crash between the steps would leave the new term with the old candidate. After the restart, raft would grant
+//     that candidate a vote in the new term without checking its log.
+//   - Each bbolt transaction takes two syncs. With twice as many, voters with slow disks would respond only after the
+//     candidate had given up.
 //
-//   - A crash in between would leave the new term with the old candidate. After the restart raft
-//     would grant the old candidate a vote in the new term, without checking its log.
-//   - Each transaction of bbolt takes two syncs. With twice as many, voters with slow disks would
-//     answer after their candidate has given up.
+// As a result, a term without a vote may exist only in memory. That is safe as long as nothing relies on it, because
+// after a crash it is as if this node had never seen the term. [StableStore.SaveTerm] stores it. The transport calls
+// SaveTerm before it sends anything, and [Log] saves the term before it writes entries.
 //
-// So a term without a vote can be in memory only. A term in memory is safe while nobody relies on it:
-// after a crash, this node has never heard of the term. [Stable.SaveTerm] stores it. The transport calls it
-// before it sends anything, and [Log] before it writes entries.
-//
-// Stable refuses a term or a vote that goes back.
-type Stable struct {
+// StableStore rejects a term or vote that goes backward.
+type StableStore struct {
 	file string
-	fail *failure
-	save func(raftState) error // in one transaction
+	fail *failStop
+	save func(raftState) error // stores the state in one transaction
 
-	writing chan struct{} // holds a value during a write
+	writeSem chan struct{} // semaphore held during a write
 
 	mu       sync.Mutex // never held during a write
-	state    raftState  // as stored
-	term     uint64     // the current one; not stored yet if it is above that of state
-	voteTerm uint64     // of a vote whose candidate is not yet known; 0: none
+	state    raftState  // the state on disk
+	term     uint64     // current term; not yet stored if greater than state.Term
+	voteTerm uint64     // term of a vote whose candidate is not yet known, or 0
 }
 
-var _ raft.StableStore = (*Stable)(nil)
+var _ raft.StableStore = (*StableStore)(nil)
 
-var writeState = task{what: "a write of Raft's term or vote"}
+var opWriteState = diskOp{description: "a write of Raft's term or vote"}
 
-// votePause is how long SaveTerm waits for a vote in the term. raft sends the requests for votes just
-// before it writes its own vote, and both take one transaction then. Safety does not depend on it.
-const votePause = 2 * time.Millisecond
+// voteCoalesceDelay is how long SaveTerm waits for a vote in the current term. Raft sends its vote requests just
+// before it writes its own vote, so waiting lets term and vote share one transaction. Safety does not depend on it.
+const voteCoalesceDelay = 2 * time.Millisecond
 
-func newStable(file string, fail *failure, state raftState, save func(raftState) error) *Stable {
-	return &Stable{file: file, fail: fail, save: save, state: state, term: state.Term, writing: make(chan struct{}, 1)}
+func newStableStore(file string, fail *failStop, state raftState, save func(raftState) error) *StableStore {
+	return &StableStore{file: file, fail: fail, save: save, state: state, term: state.Term, writeSem: make(chan struct{}, 1)}
 }
 
-// SetUint64 sets the current term, or begins a vote. It stores neither. Any error has been reported
-// to Fatal.
-func (s *Stable) SetUint64(key []byte, val uint64) error {
+// SetUint64 sets the current term or the term of a new vote, in memory only. Any error has been reported to Fatal.
+func (s *StableStore) SetUint64(key []byte, val uint64) error {
 	s.mu.Lock()
-	now := s.term
+	cur := s.term
 	switch string(key) {
 	case keyCurrentTerm:
-		s.term = max(now, val)
+		s.term = max(cur, val)
 	case keyLastVoteTerm:
 		s.voteTerm = val
 	}
@@ -84,15 +82,15 @@ func (s *Stable) SetUint64(key []byte, val uint64) error {
 		return nil
 	case string(key) != keyCurrentTerm:
 		return fmt.Errorf("%s: unknown key %q", s.file, key)
-	case val < now:
+	case val < cur:
 		return s.fail.report(fmt.Errorf("%s: term would go back from %d to %d; stopped before a term is used twice", s.file,
-			now, val))
+			cur, val))
 	}
 	return s.fail.check()
 }
 
 // Set stores the candidate of a vote, with the term. Any error has been reported to Fatal.
-func (s *Stable) Set(key, val []byte) error {
+func (s *StableStore) Set(key, val []byte) error {
 	if string(key) != keyLastVoteCand {
 		return fmt.Errorf("%s: unknown key %q", s.file, key)
 	}
@@ -102,38 +100,39 @@ func (s *Stable) Set(key, val []byte) error {
 	})
 }
 
-// SaveTerm returns nil when the current term is stored. Any error has been reported to Fatal.
-func (s *Stable) SaveTerm() error {
+// SaveTerm returns nil once the current term is stored. Any error has been reported to Fatal.
+func (s *StableStore) SaveTerm() error {
 	if s.isSaved() {
 		return nil
 	}
-	time.Sleep(votePause)
-	return s.saveNow()
+	time.Sleep(voteCoalesceDelay)
+	return s.saveTermNow()
 }
 
-// saveNow is SaveTerm for raft's main thread, which writes no vote meanwhile.
-func (s *Stable) saveNow() error {
+// saveTermNow is SaveTerm without the delay, for callers on raft's main thread, which cannot write a vote in the
+// meantime.
+func (s *StableStore) saveTermNow() error {
 	if s.isSaved() {
 		return nil
 	}
 	return s.update(func(*raftState) {})
 }
 
-func (s *Stable) isSaved() bool {
+func (s *StableStore) isSaved() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.term == s.state.Term
 }
 
 // storedTerm returns the highest term that a crash cannot undo.
-func (s *Stable) storedTerm() uint64 {
+func (s *StableStore) storedTerm() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state.Term
 }
 
 // GetUint64 returns the current term, or the term of the last vote. It returns 0 if there is none.
-func (s *Stable) GetUint64(key []byte) (uint64, error) {
+func (s *StableStore) GetUint64(key []byte) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch string(key) {
@@ -145,9 +144,9 @@ func (s *Stable) GetUint64(key []byte) (uint64, error) {
 	return 0, fmt.Errorf("%s: unknown key %q", s.file, key)
 }
 
-// Get returns the candidate of the last vote. It returns nil if there is none: raft takes any other
-// value for a vote.
-func (s *Stable) Get(key []byte) ([]byte, error) {
+// Get returns the candidate of the last vote. It returns nil if there is none, because raft treats any other value as
+// a vote.
+func (s *StableStore) Get(key []byte) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if string(key) != keyLastVoteCand {
@@ -159,27 +158,27 @@ func (s *Stable) Get(key []byte) ([]byte, error) {
 	return []byte(s.state.Candidate), nil
 }
 
-// update stores the current term, with a change. It refuses a change that could lead to a second vote
-// in a term.
-func (s *Stable) update(change func(next *raftState)) error {
-	s.writing <- struct{}{}
-	defer func() { <-s.writing }()
+// update applies change and stores the result together with the current term. It rejects a change that could lead to
+// a second vote in one term.
+func (s *StableStore) update(change func(next *raftState)) error {
+	s.writeSem <- struct{}{}
+	defer func() { <-s.writeSem }()
 	s.mu.Lock()
-	now, next := s.state, s.state
+	cur, next := s.state, s.state
 	next.Term = s.term
 	change(&next)
 	s.mu.Unlock()
 	switch {
-	case next == now:
+	case next == cur:
 		return s.fail.check()
-	case next.VoteTerm < now.VoteTerm:
+	case next.VoteTerm < cur.VoteTerm:
 		return s.fail.report(fmt.Errorf("%s: vote would go back from term %d to %d; stopped before a vote is given twice",
-			s.file, now.VoteTerm, next.VoteTerm))
-	case next.VoteTerm == now.VoteTerm && next.Candidate != now.Candidate:
-		return s.fail.report(fmt.Errorf("%s: second vote in term %d: given to %q, asked for %q", s.file, now.VoteTerm,
-			now.Candidate, next.Candidate))
+			s.file, cur.VoteTerm, next.VoteTerm))
+	case next.VoteTerm == cur.VoteTerm && next.Candidate != cur.Candidate:
+		return s.fail.report(fmt.Errorf("%s: second vote in term %d: given to %q, asked for %q", s.file, cur.VoteTerm,
+			cur.Candidate, next.Candidate))
 	}
-	err := s.fail.do(s.file, writeState, func() error { return s.save(next) })
+	err := s.fail.do(s.file, opWriteState, func() error { return s.save(next) })
 	if err == nil {
 		s.mu.Lock()
 		s.state = next

@@ -16,32 +16,32 @@ import (
 )
 
 var (
-	voteTerm = []byte(keyLastVoteTerm)
-	voteCand = []byte(keyLastVoteCand)
-	current  = []byte(keyCurrentTerm)
+	voteTermKey    = []byte(keyLastVoteTerm)
+	voteCandKey    = []byte(keyLastVoteCand)
+	currentTermKey = []byte(keyCurrentTerm)
 )
 
 // setTerm sets the current term and stores it.
-func setTerm(s *Stable, term uint64) error {
-	return errors.Join(s.SetUint64(current, term), s.SaveTerm())
+func setTerm(s *StableStore, term uint64) error {
+	return errors.Join(s.SetUint64(currentTermKey, term), s.SaveTerm())
 }
 
 func vote(s raft.StableStore, term uint64, cand string) error {
-	if err := s.SetUint64(voteTerm, term); err != nil {
+	if err := s.SetUint64(voteTermKey, term); err != nil {
 		return err
 	}
-	return s.Set(voteCand, []byte(cand))
+	return s.Set(voteCandKey, []byte(cand))
 }
 
-func TestMissingKeysAreWhatRaftExpects(t *testing.T) {
-	d, rec := open(t, t.TempDir())
-	_, s, _ := d.stores()
-	for _, k := range [][]byte{voteTerm, current} {
+func TestStableStore_MissingKeys_ReturnZeroValues(t *testing.T) {
+	d, rec := mustOpen(t, t.TempDir())
+	_, s, _ := d.rawStores()
+	for _, k := range [][]byte{voteTermKey, currentTermKey} {
 		if v, err := s.GetUint64(k); v != 0 || err != nil {
 			t.Fatalf("%s: %d %v", k, v, err)
 		}
 	}
-	if v, err := s.Get(voteCand); v != nil || err != nil {
+	if v, err := s.Get(voteCandKey); v != nil || err != nil {
 		t.Fatalf("candidate %v %v", v, err)
 	}
 	if len(rec.errs) != 0 {
@@ -49,24 +49,24 @@ func TestMissingKeysAreWhatRaftExpects(t *testing.T) {
 	}
 }
 
-// TestCrashWithinAVoteLeavesTheOldVote: with two separate keys the new term
-// would stand beside the old candidate, who would then be granted that term too.
-func TestCrashWithinAVoteLeavesTheOldVote(t *testing.T) {
+// With two separate keys, the new term would be paired with the old candidate, which would then be granted a vote in
+// that term too.
+func TestVote_CrashMidWrite_KeepsOldVote(t *testing.T) {
 	path := t.TempDir()
-	d, _ := open(t, path)
-	_, s, _ := d.stores()
+	d, _ := mustOpen(t, path)
+	_, s, _ := d.rawStores()
 	if err := vote(s, 4, "n_old"); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.SetUint64(voteTerm, 5); err != nil {
+	if err := s.SetUint64(voteTermKey, 5); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d) // "crash": the candidate of term 5 was never written
+	mustClose(t, d) // "crash": the candidate of term 5 was never written
 
-	d, _ = open(t, path)
-	_, s, _ = d.stores()
-	term, err := s.GetUint64(voteTerm)
-	cand, err2 := s.Get(voteCand)
+	d, _ = mustOpen(t, path)
+	_, s, _ = d.rawStores()
+	term, err := s.GetUint64(voteTermKey)
+	cand, err2 := s.Get(voteCandKey)
 	if term != 4 || string(cand) != "n_old" || err != nil || err2 != nil {
 		t.Fatalf("vote for %q in term %d (%v, %v)", cand, term, err, err2)
 	}
@@ -75,8 +75,8 @@ func TestCrashWithinAVoteLeavesTheOldVote(t *testing.T) {
 	}
 }
 
-// TestTerm_CrashBeforeItIsSaved_IsForgotten: so nothing may depend on a term before that.
-func TestTerm_CrashBeforeItIsSaved_IsForgotten(t *testing.T) {
+// An unsaved term does not survive a crash, so nothing may depend on a term before it is saved.
+func TestTerm_CrashBeforeSave_IsLost(t *testing.T) {
 	uses := map[string]struct {
 		use  func(*Dir) error
 		want uint64
@@ -89,32 +89,32 @@ func TestTerm_CrashBeforeItIsSaved_IsForgotten(t *testing.T) {
 	for what, c := range uses {
 		t.Run(what, func(t *testing.T) {
 			path := t.TempDir()
-			d, _ := open(t, path)
+			d, _ := mustOpen(t, path)
 			if err := errors.Join(d.SetPromise(Promise{Nodes: []string{d.NodeID()}, Voters: 1}), vote(d.stable, 4, "n_old"),
-				setTerm(d.stable, 4), d.stable.SetUint64(current, 5), c.use(d)); err != nil {
+				setTerm(d.stable, 4), d.stable.SetUint64(currentTermKey, 5), c.use(d)); err != nil {
 				t.Fatal(err)
 			}
 			stored := d.StoredTerm()
-			shut(t, d) // "crash": closing writes nothing
-			d, _ = open(t, path)
-			if got, err := d.stable.GetUint64(current); got != c.want || stored != c.want || err != nil {
+			mustClose(t, d) // "crash": closing writes nothing
+			d, _ = mustOpen(t, path)
+			if got, err := d.stable.GetUint64(currentTermKey); got != c.want || stored != c.want || err != nil {
 				t.Errorf("term %d, before the crash %d, want %d (%v)", got, stored, c.want, err)
 			}
 		})
 	}
 }
 
-// TestVote_OfCandidate_IsOneWrite: raft sends the requests for votes before it writes its own vote.
-func TestVote_OfCandidate_IsOneWrite(t *testing.T) {
+// Raft sends its vote requests before it writes its own vote, and both must share one transaction.
+func TestVote_ByCandidate_TakesOneWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var saved []raftState
-		fail := &failure{fatal: func(err error) { t.Error(err) }}
-		s := newStable(raftFile, fail, raftState{Term: 4}, func(next raftState) error {
+		fail := &failStop{fatal: func(err error) { t.Error(err) }}
+		s := newStableStore(raftFile, fail, raftState{Term: 4}, func(next raftState) error {
 			time.Sleep(time.Second)
 			saved = append(saved, next)
 			return nil
 		})
-		if err := s.SetUint64(current, 5); err != nil {
+		if err := s.SetUint64(currentTermKey, 5); err != nil {
 			t.Fatal(err)
 		}
 		var requests sync.WaitGroup
@@ -137,25 +137,25 @@ func TestVote_OfCandidate_IsOneWrite(t *testing.T) {
 	})
 }
 
-func TestTermsAndVotesNeverGoBack(t *testing.T) {
+func TestStableStore_TermOrVoteGoesBackward_IsFatal(t *testing.T) {
 	bad := map[string]func(raft.StableStore) error{
-		"term goes back":          func(s raft.StableStore) error { return s.SetUint64(current, 6) },
+		"term goes back":          func(s raft.StableStore) error { return s.SetUint64(currentTermKey, 6) },
 		"vote goes back":          func(s raft.StableStore) error { return vote(s, 6, "n_b") },
 		"second vote in the term": func(s raft.StableStore) error { return vote(s, 7, "n_b") },
-		"vote without term":       func(s raft.StableStore) error { return s.Set(voteCand, []byte("n_b")) },
+		"vote without term":       func(s raft.StableStore) error { return s.Set(voteCandKey, []byte("n_b")) },
 	}
 	for what, f := range bad {
 		t.Run(what, func(t *testing.T) {
 			path := t.TempDir()
-			d, _ := open(t, path)
-			_, s, _ := d.stores()
-			if err := errors.Join(s.SetUint64(current, 7), vote(s, 7, "n_a"), vote(s, 7, "n_a"),
-				s.SetUint64(current, 7)); err != nil {
+			d, _ := mustOpen(t, path)
+			_, s, _ := d.rawStores()
+			if err := errors.Join(s.SetUint64(currentTermKey, 7), vote(s, 7, "n_a"), vote(s, 7, "n_a"),
+				s.SetUint64(currentTermKey, 7)); err != nil {
 				t.Fatal(err)
 			}
-			shut(t, d)
-			d, rec := open(t, path)
-			_, s, _ = d.stores()
+			mustClose(t, d)
+			d, rec := mustOpen(t, path)
+			_, s, _ = d.rawStores()
 			if err := f(s); err == nil || len(rec.errs) != 1 {
 				t.Fatalf("%v; fatal %v", err, rec.errs)
 			}
@@ -163,24 +163,23 @@ func TestTermsAndVotesNeverGoBack(t *testing.T) {
 	}
 }
 
-// voted returns the directory and the content of a raft.db with a term and a vote.
-func voted(t *testing.T) (d *Dir, content []byte) {
+// dirWithVote returns the directory and the content of a raft.db with a term and a vote.
+func dirWithVote(t *testing.T) (d *Dir, content []byte) {
 	t.Helper()
 	path := t.TempDir()
-	d, _ = open(t, path)
-	for term := uint64(2); term < 9; term++ { // some pages are free
-		if err := errors.Join(d.stable.SetUint64(current, term), vote(d.stable, term, "n_a")); err != nil {
+	d, _ = mustOpen(t, path)
+	for term := uint64(2); term < 9; term++ { // several transactions, so that some pages are free
+		if err := errors.Join(d.stable.SetUint64(currentTermKey, term), vote(d.stable, term, "n_a")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	shut(t, d)
-	return d, read(t, filepath.Join(path, raftFile))
+	mustClose(t, d)
+	return d, mustReadFile(t, filepath.Join(path, raftFile))
 }
 
-// TestTamperedTermIsNeverReturned flips each bit of raft.db. Either the file is refused, or the
-// state is as it was.
-func TestTamperedTermIsNeverReturned(t *testing.T) {
-	d, content := voted(t)
+// This test flips every bit of raft.db in turn. Either the file is rejected or the state is unchanged.
+func TestFindState_BitFlipped_NeverReturnsWrongTerm(t *testing.T) {
+	d, content := dirWithVote(t)
 	want, refusals := d.stable.state, 0
 	for bit := range len(content) * 8 {
 		content[bit/8] ^= 1 << (bit % 8)
@@ -201,7 +200,7 @@ func TestTamperedTermIsNeverReturned(t *testing.T) {
 	}
 }
 
-// TestSaveState_LongestRecord_CanBeRead: findState expects the record in the root page.
+// findState expects the record to fit in the root page.
 func TestSaveState_LongestRecord_CanBeRead(t *testing.T) {
 	const most = math.MaxUint64
 	path := t.TempDir()
@@ -209,11 +208,11 @@ func TestSaveState_LongestRecord_CanBeRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := raftState{Boots: most, Opening: true, Term: most, VoteTerm: most, Candidate: d.NodeID()}
+	want := raftState{BootCount: most, Opening: true, Term: most, VoteTerm: most, Candidate: d.NodeID()}
 	if err := d.saveState(want); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, d)
+	mustClose(t, d)
 	if got, err := d.readState(filepath.Join(path, raftFile)); err != nil || got != want {
 		t.Errorf("read %+v, %v", got, err)
 	}
@@ -223,40 +222,39 @@ func TestSaveState_LongestRecord_CanBeRead(t *testing.T) {
 	}
 }
 
-func TestOpen_RaftDBCutOff_IsRefused(t *testing.T) {
-	d, content := voted(t)
+func TestOpen_RaftDBTruncated_IsRejected(t *testing.T) {
+	d, content := dirWithVote(t)
 	file := filepath.Join(d.Path(), raftFile)
-	f, err := readMetas(content)
+	f, err := readLatestMeta(content)
 	if err != nil {
 		t.Fatal(err)
 	}
-	used := int(f.High * uint64(f.PageSize))
+	used := int(f.HighWaterMark * uint64(f.PageSize))
 	lengths := []int{0, 1, 15, 16, 79, 80, 1023, used - 1}
 	for n := 4096; n < used; n += 4096 {
 		lengths = append(lengths, n-1, n, n+1, n+100)
 	}
 	for _, n := range lengths {
-		write(t, file, content[:n])
+		mustWriteFile(t, file, content[:n])
 		var corrupt *CorruptError
-		if err := refused(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), raftFile) ||
+		if err := mustFailOpen(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), raftFile) ||
 			!strings.Contains(err.Error(), "Way out") {
 			t.Fatalf("%d of %d bytes: %v", n, len(content), err)
 		}
 	}
-	write(t, file, content[:used]) // the rest was never in use
-	open(t, d.Path())
+	mustWriteFile(t, file, content[:used]) // the rest was never in use
+	mustOpen(t, d.Path())
 }
 
-// TestDamagedMetaPageIsNotReplacedByTheOlder: bbolt would continue with the older one, without the
-// last transaction, which may hold a vote.
-func TestDamagedMetaPageIsNotReplacedByTheOlder(t *testing.T) {
-	d, content := voted(t)
+// bbolt would fall back to the older meta page and lose the last transaction, which may hold a vote.
+func TestOpen_CorruptMetaPage_DoesNotFallBackToOlder(t *testing.T) {
+	d, content := dirWithVote(t)
 	for _, page := range []int{0, 1} {
 		b := bytes.Clone(content)
-		b[page*os.Getpagesize()+pageHeader+48] ^= 1 // the transaction number
-		write(t, filepath.Join(d.Path(), raftFile), b)
+		b[page*os.Getpagesize()+pageHeaderBytes+48] ^= 1 // the transaction number
+		mustWriteFile(t, filepath.Join(d.Path(), raftFile), b)
 		var corrupt *CorruptError
-		if err := refused(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), "meta page") {
+		if err := mustFailOpen(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), "meta page") {
 			t.Fatal(err)
 		}
 	}

@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// How late the kernel may wake a thread, in nanoseconds.
+// Timer slack is how late the kernel may wake a thread, in nanoseconds.
 const (
-	linuxSlack   = 50_000 // default of Linux
-	allowedSlack = 1_000_000
+	defaultSlack = 50_000 // the Linux default
+	raisedSlack  = 1_000_000
 )
 
 // Raise sets the timer slack to 1 ms and re-executes the program, so that all of its threads inherit
@@ -20,11 +20,11 @@ func Raise() {
 	runtime.LockOSThread() // the slack belongs to the thread that calls Exec
 	defer runtime.UnlockOSThread()
 	slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
-	if err != nil || slack != linuxSlack {
-		return // set by the first start, or by systemd's TimerSlackNSec
+	if err != nil || slack != defaultSlack {
+		return // already set before the re-exec, or by systemd's TimerSlackNSec
 	}
 	self, err := os.Executable()
-	if err == nil && unix.Prctl(unix.PR_SET_TIMERSLACK, allowedSlack, 0, 0, 0) == nil {
-		_ = unix.Exec(self, os.Args, os.Environ()) // after a failure the sidecar serves as it is
+	if err == nil && unix.Prctl(unix.PR_SET_TIMERSLACK, raisedSlack, 0, 0, 0) == nil {
+		_ = unix.Exec(self, os.Args, os.Environ()) // on failure, continue in this process
 	}
 }

@@ -1,4 +1,4 @@
-// Package version reports from which sources this program was built.
+// Package version reports the version and source revision of this binary.
 package version
 
 import (
@@ -11,31 +11,32 @@ import (
 
 const raftModule = "github.com/hashicorp/raft"
 
-// Info has the versions from which this binary was built.
+// Info describes the versions that this binary was built from.
 type Info struct {
-	Version string // of sidelock; "devel" where the build does not know
-	Commit  string // with "+changes" if the tree was not clean; empty where the build does not know
+	Version string // sidelock version; "devel" if unknown
+	Commit  string // has the suffix "+changes" if the tree was dirty; empty if unknown
 	Go      string
-	Raft    string // of hashicorp/raft; empty where the binary does not contain it
+	Raft    string // hashicorp/raft version; empty if not linked in
 }
 
-// A release sets these where its source has no version of its own, as in the image's build context:
+// Release builds set these variables when the source tree has no version information, as in the container image's
+// build context:
 //
 //	go build -ldflags '-X github.com/sidelock/sidelock/internal/version.stampedVersion=v1.2.3 -X github.com/sidelock/sidelock/internal/version.stampedCommit=abc123'
 var stampedVersion, stampedCommit string
 
-// Get returns the stamped version and commit, else the build information that Go puts into
-// every binary.
+// Get returns the version information. Values stamped at link time take precedence over the build information that Go
+// embeds in the binary.
 func Get() Info {
 	v := Info{Version: "devel", Go: runtime.Version()}
 	if info, ok := debug.ReadBuildInfo(); ok {
-		v = versionOf(info)
+		v = fromBuildInfo(info)
 	}
 	v.Version, v.Commit = cmp.Or(stampedVersion, v.Version), cmp.Or(stampedCommit, v.Commit)
 	return v
 }
 
-func versionOf(info *debug.BuildInfo) Info {
+func fromBuildInfo(info *debug.BuildInfo) Info {
 	v := Info{Version: info.Main.Version, Go: info.GoVersion}
 	if v.Version == "" || v.Version == "(devel)" {
 		v.Version = "devel"

@@ -7,21 +7,21 @@ import (
 	"testing"
 )
 
-func TestVersionSaysWhatTheBinaryWasBuiltFrom(t *testing.T) {
+func TestPrint_ReportsBuildInfo(t *testing.T) {
 	info := &debug.BuildInfo{
 		GoVersion: "go1.26.8", Main: debug.Module{Version: "v1.2.3"},
 		Deps:     []*debug.Module{{Path: "other", Version: "v0"}, {Path: raftModule, Version: "v1.7.3"}},
 		Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "abc123"}, {Key: "vcs.modified", Value: "true"}},
 	}
 	var out bytes.Buffer
-	if err := versionOf(info).Print(&out); err != nil {
+	if err := fromBuildInfo(info).Print(&out); err != nil {
 		t.Fatal(err)
 	}
 	if want := "sidelock v1.2.3\ncommit   abc123+changes\ngo       go1.26.8\nraft     v1.7.3\n"; out.String() != want {
 		t.Errorf("%q, want %q", out.String(), want)
 	}
 	out.Reset()
-	if err := versionOf(&debug.BuildInfo{GoVersion: "go1.26.8"}).Print(&out); err != nil {
+	if err := fromBuildInfo(&debug.BuildInfo{GoVersion: "go1.26.8"}).Print(&out); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"sidelock devel\n", "commit   unknown", "raft     unknown"} {

@@ -9,7 +9,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-func TestParseID_OtherSpellings_AreRefused(t *testing.T) {
+func TestParseID_NonCanonicalForms_AreRejected(t *testing.T) {
 	for _, s := range []string{"0.0", "913.1", "18446744073709551615.4294967295"} {
 		if id, ok := ParseID(s); !ok || id.String() != s {
 			t.Errorf("%s: %v %v", s, id, ok)
@@ -23,13 +23,13 @@ func TestParseID_OtherSpellings_AreRefused(t *testing.T) {
 	}
 }
 
-func granted(name string) lease.Event {
+func grantedEvent(name string) lease.Event {
 	return lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: name}
 }
 
-func TestFeed_Overflow_TellsSlowSubscribers(t *testing.T) { synctest.Test(t, overflow) }
+func TestFeed_Overflow_FailsSlowSubscribers(t *testing.T) { synctest.Test(t, testFeedOverflow) }
 
-func overflow(t *testing.T) {
+func testFeedOverflow(t *testing.T) {
 	var f Feed
 	f.Restart(10)
 	if _, ok := f.seek(ID{10, 7}); ok {
@@ -39,17 +39,17 @@ func overflow(t *testing.T) {
 	if !ok {
 		t.Fatal("the position behind the state is not known")
 	}
-	for i := range uint64(minLength/2 + 10) {
-		f.Add(11+i, []lease.Event{granted("a"), granted("b")})
+	for i := range uint64(minRetainedEvents/2 + 10) {
+		f.Add(11+i, []lease.Event{grantedEvent("a"), grantedEvent("b")})
 	}
-	if events, _, _, what := f.read(start); what != readEvents || events[0].ID != (ID{11, 1}) {
-		t.Errorf("of the last seconds, events are forgotten: %d", what)
+	if events, _, _, result := f.read(start); result != readOK || events[0].ID != (ID{11, 1}) {
+		t.Errorf("of the last seconds, events are forgotten: %d", result)
 	}
-	time.Sleep(keepFor + time.Nanosecond)
-	last := uint64(11 + minLength/2 + 10)
-	f.Add(last, []lease.Event{granted("a"), granted("b")})
-	if _, _, _, what := f.read(start); what != readTooSlow {
-		t.Errorf("a reader who fell behind found %d", what)
+	time.Sleep(retentionTTL + time.Nanosecond)
+	last := uint64(11 + minRetainedEvents/2 + 10)
+	f.Add(last, []lease.Event{grantedEvent("a"), grantedEvent("b")})
+	if _, _, _, result := f.read(start); result != readTooSlow {
+		t.Errorf("a reader who fell behind found %d", result)
 	}
 	for _, c := range []struct {
 		after ID
@@ -58,7 +58,7 @@ func overflow(t *testing.T) {
 	}{
 		{ID{11, 0}, false, ID{}},
 		{ID{21, 1}, false, ID{}},
-		{ID{21, 2}, true, ID{22, 1}}, // the newest that was forgotten: all after it is there
+		{ID{21, 2}, true, ID{22, 1}}, // the last evicted event; all later ones are available
 		{ID{22, 1}, true, ID{22, 2}},
 		{ID{500, 0}, true, ID{500, 1}},
 	} {
@@ -67,18 +67,18 @@ func overflow(t *testing.T) {
 			t.Errorf("after %v: %v", c.after, ok)
 			continue
 		}
-		if events, _, _, what := f.read(at); ok && (what != readEvents || len(events) != readBatch ||
+		if events, _, _, result := f.read(at); ok && (result != readOK || len(events) != maxBatchEvents ||
 			events[0].ID != c.next) {
 			t.Errorf("after %v: %d events, the first %v", c.after, len(events), events[0].ID)
 		}
 	}
-	end, head := f.end()
-	if events, _, id, what := f.read(end); len(events) != 0 || id != head || what != readEvents {
+	end, head := f.endCursor()
+	if events, _, id, result := f.read(end); len(events) != 0 || id != head || result != readOK {
 		t.Errorf("at the end: %d events, %v", len(events), id)
 	}
 	f.Restart(100_000)
-	if _, _, _, what := f.read(end); what != readReplaced {
-		t.Errorf("after a restored state: %d", what)
+	if _, _, _, result := f.read(end); result != readReplaced {
+		t.Errorf("after a restored state: %d", result)
 	}
 }
 
@@ -87,13 +87,13 @@ func TestFeed_LargeEvents_BoundsBytes(t *testing.T) {
 	value := strings.Repeat("v", lease.MaxValueBytes)
 	const events = maxBytes / lease.MaxValueBytes
 	for i := range uint64(2 * events) {
-		e := granted("a")
+		e := grantedEvent("a")
 		e.Value = value
 		f.Add(i, []lease.Event{e})
 	}
 	kept := 0
-	for i := range f.kept {
-		kept += len(f.kept[i].encoded)
+	for i := range f.entries {
+		kept += len(f.entries[i].encoded)
 	}
 	if kept > maxBytes || kept < maxBytes/2 {
 		t.Errorf("%d bytes of values are remembered", kept)
@@ -102,12 +102,12 @@ func TestFeed_LargeEvents_BoundsBytes(t *testing.T) {
 		t.Error("what was forgotten is said to be known")
 	}
 	at, ok := f.seek(ID{2*events - 10, 1})
-	if events, _, _, what := f.read(at); !ok || what != readEvents || len(events) != 9 {
-		t.Errorf("%d of the last 9 events, %d", len(events), what)
+	if events, _, _, result := f.read(at); !ok || result != readOK || len(events) != 9 {
+		t.Errorf("%d of the last 9 events, %d", len(events), result)
 	}
 }
 
-// Hundreds of subscribers can replay the feed at once, and each keeps one batch in memory.
+// Hundreds of subscribers can replay the feed concurrently, and each holds one batch in memory.
 func TestFeed_LargeEvents_ReadsSmallBatches(t *testing.T) {
 	const total, valueBytes, maxBatchBytes = 500, 1000, 20 << 10
 	var f Feed

@@ -10,53 +10,53 @@ import (
 )
 
 var (
-	// ErrTooSlow means that the subscriber did not keep up: the feed no longer has the next event.
+	// ErrTooSlow is returned when the subscriber has fallen so far behind that its next event has been evicted.
 	ErrTooSlow = errors.New("the subscriber is too slow: events that it has not read are no longer remembered")
-	// ErrEnded means that this node's replica was stopped, because the node closes, restarts Raft or
-	// becomes an agent.
-	ErrEnded = errors.New("this node's replica has stopped; resume after the last event")
+	// ErrReplicaStopped is returned when this node's replica has stopped because the node is closing, restarting Raft
+	// or becoming a proxy.
+	ErrReplicaStopped = errors.New("this node's replica has stopped; resume after the last event")
 )
 
 // Filter selects the events of a subscription.
 type Filter struct {
-	Space   lease.Space            // 0: locks and elections
-	Prefix  string                 // of names
-	Reaches func(name string) bool // nil: all names
+	Space      lease.Space            // 0 matches both locks and elections
+	Prefix     string                 // prefix of the resource name
+	AllowsName func(name string) bool // nil allows all names
 }
 
-// Wants reports whether a subscription with this filter delivers an event.
-func (f Filter) Wants(e *lease.Event) bool {
+// Matches reports whether e passes the filter.
+func (f Filter) Matches(e *lease.Event) bool {
 	return (f.Space == 0 || f.Space == e.Space) && strings.HasPrefix(e.Name, f.Prefix) &&
-		(f.Reaches == nil || f.Reaches(e.Name))
+		(f.AllowsName == nil || f.AllowsName(e.Name))
 }
 
-// Replica is the state that a feed describes, for as long as this node has it.
+// Replica is the state whose changes a feed records. It is valid until it stops.
 type Replica interface {
-	// Snapshot copies the state. It calls read while the state does not change.
+	// Snapshot copies the state. It calls read at the same point, while the state cannot change.
 	Snapshot(read func()) lease.Snapshot
-	// FreshAt returns the last time at which the state had all committed entries.
-	FreshAt() time.Time
-	// Down returns a channel that is closed when the replica stops. The state may be empty afterwards.
+	// LastCaughtUp returns the last time at which the state had all committed entries.
+	LastCaughtUp() time.Time
+	// Down returns a channel that is closed when the replica stops. The state may be empty after that.
 	Down() <-chan struct{}
 }
 
-// Delivery is the next piece of a subscription: the whole state, or events.
+// Delivery is the next item of a subscription: either a snapshot of the whole state or a batch of events.
 type Delivery struct {
-	State  *lease.Snapshot // not nil: discard all earlier state; events after State follow
-	Events []Event         // in order, without gaps and repeats; none if only the position is new
-	ID     ID              // the position after this delivery, to resume from
+	State  *lease.Snapshot // if not nil, replaces all earlier state; later events follow it
+	Events []Event         // in order, without gaps or duplicates; empty if only the position advanced
+	ID     ID              // the position to resume from after this delivery
 }
 
-// Subscription follows the events of this node's replica. Only one goroutine may use it. It needs
-// no close.
+// Subscription is a stream of events from this node's replica. It is not safe for concurrent use and does not need to
+// be closed.
 type Subscription interface {
-	// Next waits for the next delivery and returns it. While the filter excludes many events, some
-	// deliveries have only a position: the feed would soon forget the previous one. It returns ErrTooSlow,
-	// ErrEnded, or the error of ctx. After an error of ctx, Next can be called again.
+	// Next waits for the next delivery and returns it. When the filter excludes many events, some deliveries carry
+	// only a new position, because the previous position would soon be evicted from the feed. The error is
+	// ErrTooSlow, ErrReplicaStopped or ctx.Err(). After a context error, Next can be called again.
 	Next(ctx context.Context) (Delivery, error)
 	// Position returns the position after all events that were delivered or excluded by the filter.
 	Position() ID
-	// Index returns the index of the state when the subscription began.
+	// Index returns the log index of the state at the time the subscription was created.
 	Index() uint64
 	// Age returns how long ago the subscription last had all committed entries.
 	Age() time.Duration
@@ -68,22 +68,22 @@ type subscription struct {
 	filter  Filter
 	index   uint64
 
-	at     cursor
-	id     ID
-	fresh  bool      // the next delivery is the whole state
-	passed int       // events that the filter has excluded since the last delivery
-	known  time.Time // all entries committed by then were delivered, or excluded by the filter
+	cursor        cursor
+	id            ID
+	needsSnapshot bool      // the next delivery is a snapshot
+	skipped       int       // events filtered out since the last delivery
+	caughtUpAt    time.Time // all entries committed by this time have been delivered or filtered out
 }
 
-// Subscribe follows a feed after a position. If after is nil, or the feed lacks an event after it,
-// the first delivery is the whole state.
+// Subscribe returns a subscription to the events after the given position. If after is nil, or the feed is missing
+// any later event, the first delivery is a snapshot of the whole state.
 func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
-	s := &subscription{feed: f, replica: r, filter: filter, fresh: true}
-	_, head := f.end()
+	s := &subscription{feed: f, replica: r, filter: filter, needsSnapshot: true}
+	_, head := f.endCursor()
 	s.index, s.id = max(head.Index, 1)-1, head
 	if after != nil && !head.Before(*after) {
 		if at, ok := f.seek(*after); ok {
-			s.at, s.id, s.fresh = at, *after, false
+			s.cursor, s.id, s.needsSnapshot = at, *after, false
 		}
 	}
 	return s
@@ -91,62 +91,62 @@ func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
 
 func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 	for {
-		news := s.feed.news.Wait()
-		if s.fresh {
-			d := s.begin()
+		updated := s.feed.updates.Wait()
+		if s.needsSnapshot {
+			d := s.takeSnapshot()
 			select {
 			case <-s.replica.Down():
-				return Delivery{}, ErrEnded
+				return Delivery{}, ErrReplicaStopped
 			default:
 				return d, nil
 			}
 		}
-		committed := s.replica.FreshAt()
-		events, at, id, result := s.feed.read(s.at)
+		committed := s.replica.LastCaughtUp()
+		events, at, id, result := s.feed.read(s.cursor)
 		switch result {
 		case readReplaced:
-			s.fresh = true
+			s.needsSnapshot = true
 			continue
 		case readTooSlow:
 			return Delivery{}, ErrTooSlow
 		}
 		caughtUp := len(events) == 0
-		s.at, s.id = at, id
-		s.updateKnown(committed)
-		wanted := s.wanted(events)
-		if s.passed += len(events); len(wanted) > 0 || s.passed >= maxPassed {
-			s.passed = 0
-			return Delivery{Events: wanted, ID: id}, nil
+		s.cursor, s.id = at, id
+		s.updateCaughtUpAt(committed)
+		matched := s.filterEvents(events)
+		if s.skipped += len(events); len(matched) > 0 || s.skipped >= maxSkippedEvents {
+			s.skipped = 0
+			return Delivery{Events: matched, ID: id}, nil
 		}
 		if !caughtUp && ctx.Err() == nil {
 			continue
 		}
 		select {
-		case <-news:
+		case <-updated:
 		case <-s.replica.Down():
-			return Delivery{}, ErrEnded
+			return Delivery{}, ErrReplicaStopped
 		case <-ctx.Done():
 			return Delivery{}, ctx.Err()
 		}
 	}
 }
 
-// begin returns the whole state and the position after it, both taken at the same moment.
-func (s *subscription) begin() Delivery {
-	s.known = s.replica.FreshAt()
-	state := s.replica.Snapshot(func() { s.at, s.id = s.feed.end() })
-	s.fresh = false
+// takeSnapshot atomically captures the whole state and the position that follows it.
+func (s *subscription) takeSnapshot() Delivery {
+	s.caughtUpAt = s.replica.LastCaughtUp()
+	state := s.replica.Snapshot(func() { s.cursor, s.id = s.feed.endCursor() })
+	s.needsSnapshot = false
 	return Delivery{State: &state, ID: s.id}
 }
 
-func (s *subscription) wanted(events []Event) []Event {
-	wanted := events[:0]
+func (s *subscription) filterEvents(events []Event) []Event {
+	matched := events[:0]
 	for i := range events {
-		if s.filter.Wants(&events[i].Event) {
-			wanted = append(wanted, events[i])
+		if s.filter.Matches(&events[i].Event) {
+			matched = append(matched, events[i])
 		}
 	}
-	return wanted
+	return matched
 }
 
 func (s *subscription) Position() ID { return s.id }
@@ -154,14 +154,14 @@ func (s *subscription) Position() ID { return s.id }
 func (s *subscription) Index() uint64 { return s.index }
 
 func (s *subscription) Age() time.Duration {
-	s.updateKnown(s.replica.FreshAt())
-	return max(0, time.Since(s.known))
+	s.updateCaughtUpAt(s.replica.LastCaughtUp())
+	return max(0, time.Since(s.caughtUpAt))
 }
 
-// updateKnown records that the feed had all entries committed by a time, if the subscription is at
-// the end of the feed.
-func (s *subscription) updateKnown(committed time.Time) {
-	if end, _ := s.feed.end(); end == s.at {
-		s.known = committed
+// updateCaughtUpAt records that the subscription has processed all entries committed by the given time, provided that
+// it is at the end of the feed.
+func (s *subscription) updateCaughtUpAt(committed time.Time) {
+	if end, _ := s.feed.endCursor(); end == s.cursor {
+		s.caughtUpAt = committed
 	}
 }

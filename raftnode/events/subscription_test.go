@@ -10,17 +10,17 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// fakeReplica is an empty state.
+// fakeReplica is a Replica with an empty state.
 type fakeReplica struct {
 	fresh time.Time
 	down  chan struct{}
 }
 
 func (r *fakeReplica) Snapshot(read func()) lease.Snapshot { read(); return lease.New().Snapshot() }
-func (r *fakeReplica) FreshAt() time.Time                  { return r.fresh }
+func (r *fakeReplica) LastCaughtUp() time.Time             { return r.fresh }
 func (r *fakeReplica) Down() <-chan struct{}               { return r.down }
 
-func TestSubscription_ReplicaStops_Ends(t *testing.T) {
+func TestSubscription_ReplicaStops_ReturnsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f Feed
 		r := &fakeReplica{down: make(chan struct{})}
@@ -28,19 +28,19 @@ func TestSubscription_ReplicaStops_Ends(t *testing.T) {
 		if d, err := s.Next(t.Context()); err != nil || d.State == nil {
 			t.Fatalf("%+v, %v", d, err)
 		}
-		ended := make(chan error, 1)
-		go func() { _, err := s.Next(context.Background()); ended <- err }()
+		errc := make(chan error, 1)
+		go func() { _, err := s.Next(context.Background()); errc <- err }()
 		synctest.Wait()
 		close(r.down)
-		if err := <-ended; !errors.Is(err, ErrEnded) {
+		if err := <-errc; !errors.Is(err, ErrReplicaStopped) {
 			t.Errorf("while waiting: %v", err)
 		}
 		f.Restart(0) // the state of a stopped replica may be empty
-		f.Add(1, []lease.Event{granted("a")})
-		if d, err := s.Next(t.Context()); !errors.Is(err, ErrEnded) {
+		f.Add(1, []lease.Event{grantedEvent("a")})
+		if d, err := s.Next(t.Context()); !errors.Is(err, ErrReplicaStopped) {
 			t.Errorf("afterwards: %+v, %v", d, err)
 		}
-		if d, err := f.Subscribe(r, nil, Filter{}).Next(t.Context()); !errors.Is(err, ErrEnded) {
+		if d, err := f.Subscribe(r, nil, Filter{}).Next(t.Context()); !errors.Is(err, ErrReplicaStopped) {
 			t.Errorf("a new subscription: %+v, %v", d, err)
 		}
 	})
@@ -57,7 +57,7 @@ func TestSubscription_EventsNotRead_AgeGrows(t *testing.T) {
 		if age := s.Age(); age != 0 {
 			t.Errorf("up to date, and %v old", age)
 		}
-		f.Add(1, []lease.Event{granted("a")})
+		f.Add(1, []lease.Event{grantedEvent("a")})
 		time.Sleep(time.Minute)
 		r.fresh = time.Now()
 		if age := s.Age(); age != time.Minute {
@@ -72,22 +72,22 @@ func TestSubscription_EventsNotRead_AgeGrows(t *testing.T) {
 	})
 }
 
-// While a busy group changes other names, the feed would soon forget the position of a subscriber.
+// While a busy cluster changes other resources, the subscriber's position would soon be evicted from the feed.
 func TestSubscription_FilterExcludesMany_ReturnsPosition(t *testing.T) {
 	var f Feed
 	others := func(e string) bool { return e != "other" }
-	s := f.Subscribe(&fakeReplica{down: make(chan struct{})}, &ID{}, Filter{Reaches: others})
-	for i := range uint64(2*maxPassed + 10) {
-		f.Add(i+1, []lease.Event{granted("other")})
+	s := f.Subscribe(&fakeReplica{down: make(chan struct{})}, &ID{}, Filter{AllowsName: others})
+	for i := range uint64(2*maxSkippedEvents + 10) {
+		f.Add(i+1, []lease.Event{grantedEvent("other")})
 	}
-	for want := uint64(maxPassed); want <= 2*maxPassed; want += maxPassed {
+	for want := uint64(maxSkippedEvents); want <= 2*maxSkippedEvents; want += maxSkippedEvents {
 		if d, err := s.Next(t.Context()); err != nil || len(d.Events) > 0 || d.ID != (ID{want, 1}) {
 			t.Errorf("%+v, %v; want the position after %d events", d, err, want)
 		}
 	}
-	over, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	if d, err := s.Next(over); !errors.Is(err, context.Canceled) {
+	if d, err := s.Next(canceled); !errors.Is(err, context.Canceled) {
 		t.Errorf("after all events: %+v, %v", d, err)
 	}
 }

@@ -10,244 +10,242 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// AcquireUntil acquires a lock, and waits in the queue for up to wait, or until over is closed. It returns when
-// the lease holds the lock or can no longer get it, or with code WaitTimeout after the lease has left the queue.
-// While it waits, this node renews an implicit lease.
+// AcquireUntil acquires a lock, waiting in its queue until wait has elapsed or abortWait is closed. It returns when
+// the lease holds the lock or can no longer get it, or with code WaitTimeout once the lease has been dequeued. This
+// node renews an implicit lease during the wait.
 //
-// The deadline of ctx must be later than wait, to allow for a missing Raft leader. A cancelled ctx
-// means that the caller has disconnected. The attempt is then withdrawn in the background, and the
-// error is OutcomeUnknown even if the lock had been granted.
+// The deadline of ctx must be later than wait, to leave time for a Raft election. Canceling ctx signals that the
+// caller has disconnected. The request is then withdrawn in the background, and the error is OutcomeUnknown even if
+// the lock had been granted.
 func (s *Service) AcquireUntil(ctx context.Context, c lease.Command, wait time.Duration,
-	over <-chan struct{}) (Outcome, error) {
-	return s.acquire(ctx, c, wait, over, nil)
+	abortWait <-chan struct{}) (TimedResult, error) {
+	return s.acquire(ctx, c, wait, abortWait, nil)
 }
 
-// acquire is AcquireUntil, and continues with the first try of the command, if b is not nil.
-func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Duration, over <-chan struct{},
-	b *begun) (Outcome, error) {
-	if err := s.admit(ctx, &c, b); err != nil {
-		return Outcome{}, err
+// acquire implements AcquireUntil. If first is not nil, the command has already been sent once, and acquire continues
+// from that result.
+func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Duration, abortWait <-chan struct{},
+	first *firstAttempt) (TimedResult, error) {
+	if err := s.checkAdmission(ctx, &c, first); err != nil {
+		return TimedResult{}, err
 	}
 	c.Wait = wait > 0
-	a := s.acquisitionOf(&c, wait)
-	a.over, a.begun = over, b
+	a := s.newAcquisition(&c, wait)
+	a.abortWait, a.first = abortWait, first
 	out, err := a.run(ctx)
-	if disconnected(ctx) && s.withdrawInBackground(a, a.ending(endingOp(ctx)), c.TTL) {
-		return Outcome{}, errDisconnected(ctx)
+	if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(withdrawalOp(ctx)), c.TTL) {
+		return TimedResult{}, errDisconnected(ctx)
 	}
 	if err == nil && out.Code == lease.OK && a.queued {
-		out.Created = true // this request made the grant, although its last command only found it
+		out.Created = true // this request caused the grant, though its last command only observed it
 	}
 	return out, err
 }
 
-// ErrCutOff is the cause of a cancelled context if the caller may repeat its request with the same lease,
-// because perhaps only its connection has ended. Its place in the queue stays as after a crash of this
-// sidecar: until the lease expires.
-var ErrCutOff = fmt.Errorf("the connection was cut: %w", context.Canceled)
+// ErrRetryableCancel is the cancellation cause for a caller that may only have lost its connection and may retry with
+// the same lease. The caller's claim stays queued until the lease expires, as it would if this sidecar had crashed.
+var ErrRetryableCancel = fmt.Errorf("the connection was cut: %w", context.Canceled)
 
-// CutOff returns the context of a caller that ends with ErrCutOff. It is cancelled with ctx, which must be
-// cancelled in the end.
-func CutOff(ctx context.Context) context.Context {
-	caller, cut := context.WithCancelCause(context.WithoutCancel(ctx))
-	context.AfterFunc(ctx, func() { cut(ErrCutOff) })
+// WithRetryableCancel returns a context that is canceled with cause ErrRetryableCancel when ctx is done. The caller
+// must eventually cancel ctx.
+func WithRetryableCancel(ctx context.Context) context.Context {
+	caller, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	context.AfterFunc(ctx, func() { cancel(ErrRetryableCancel) })
 	return caller
 }
 
-// endingOp returns the operation that ends the attempt of a caller that has disconnected.
-func endingOp(ctx context.Context) lease.Op {
-	if errors.Is(context.Cause(ctx), ErrCutOff) {
+// withdrawalOp returns the operation that withdraws the request of a disconnected caller.
+func withdrawalOp(ctx context.Context) lease.Op {
+	if errors.Is(context.Cause(ctx), ErrRetryableCancel) {
 		return lease.OpDetach
 	}
 	return lease.OpDisconnect
 }
 
-// disconnected reports whether the caller has disconnected. A deadline that has passed does not
+// callerDisconnected reports whether ctx was canceled because the caller disconnected. An exceeded deadline does not
 // count.
-func disconnected(ctx context.Context) bool { return errors.Is(context.Cause(ctx), context.Canceled) }
+func callerDisconnected(ctx context.Context) bool {
+	return errors.Is(context.Cause(ctx), context.Canceled)
+}
 
-// errDisconnected returns the error for a caller whose attempt is being withdrawn. A caller that
-// has closed only its sending side can still read it.
+// errDisconnected returns the error for a caller whose request is being withdrawn. A caller that has only half-closed
+// its connection can still read it.
 func errDisconnected(ctx context.Context) error {
 	return &replica.Error{Code: replica.OutcomeUnknown, Detail: "the caller hung up", Err: ctx.Err()}
 }
 
-// acquisition is one attempt of one caller to acquire a lock.
+// acquisition tracks a single request to acquire a lock.
 type acquisition struct {
-	service *Service
-	command lease.Command
-	key     replica.Key
-	until   time.Time       // when it leaves the queue
-	over    <-chan struct{} // closed when it leaves the queue before that; may be nil
-	last    identity        // of the last acquire sent
-	queued  bool            // it has been in the queue
-	noWait  bool            // it waits only to leave the queue: see waitBriefly
-	begun   *begun          // the first try, if Start made it
+	service   *Service
+	command   lease.Command
+	key       replica.WatchKey
+	deadline  time.Time       // when to stop waiting in the queue
+	abortWait <-chan struct{} // closed to stop waiting early; may be nil
+	lastID    commandID       // ID of the last acquire command sent
+	queued    bool            // the request has been queued
+	noWait    bool            // queued only to be dequeued; see useZeroWait
+	first     *firstAttempt   // set if Start has already sent the command
 }
 
-// acquisitionOf returns the attempt of a command that waits for up to wait, or without a limit if
-// that is not positive.
-func (s *Service) acquisitionOf(c *lease.Command, wait time.Duration) *acquisition {
+// newAcquisition returns an acquisition for c that waits for at most wait, or indefinitely if wait is not positive.
+func (s *Service) newAcquisition(c *lease.Command, wait time.Duration) *acquisition {
 	if wait <= 0 {
-		wait = noLimit
+		wait = unlimitedWait
 	}
-	return &acquisition{service: s, command: *c, key: replica.Key{Space: c.Space, Name: c.Name, Lease: c.Lease},
-		until: time.Now().Add(wait)}
+	return &acquisition{service: s, command: *c, key: replica.WatchKey{Space: c.Space, Name: c.Name, Lease: c.Lease},
+		deadline: time.Now().Add(wait)}
 }
 
-// run sends the acquire, and repeats it whenever the place may have changed, until there is a
-// result.
+// run sends the acquire command and resends it whenever the claim may have changed, until the result is final.
 //
-// If a repeated acquire makes a new place, another request with this lease has given up the place
-// in the queue, and its caller was told so. The caller of this one may be gone, although its
-// connection is still open. So run gives up the new place, too.
-func (a *acquisition) run(ctx context.Context) (Outcome, error) {
+// If a resent command creates a new claim, then another request with the same lease has withdrawn the queued claim
+// and reported that to its caller. This request's caller may be gone even though its connection is still open, so run
+// withdraws the new claim as well.
+func (a *acquisition) run(ctx context.Context) (TimedResult, error) {
 	s := a.service
 	for {
-		cluster := a.last.cluster
-		out, id, err := s.submit(ctx, submission{command: a.command, retryOverload: a.queued, begun: a.begun})
-		a.begun = nil
-		if id != (identity{}) {
-			a.last = id
+		cluster := a.lastID.cluster
+		out, id, err := s.submit(ctx, submission{command: a.command, retryOverload: a.queued, first: a.first})
+		a.first = nil
+		if id != (commandID{}) {
+			a.lastID = id
 		}
 		switch {
-		case err == nil && out.Code != lease.OK && out.Standing == lease.Waiting:
-			a.waitBriefly()
+		case err == nil && out.Code != lease.OK && out.State == lease.Waiting:
+			a.useZeroWait()
 			continue
 		case err == nil && a.queued && out.Created && id.cluster == cluster:
-			out, err = a.end(ctx, lease.OpDisconnect)
+			out, err = a.withdraw(ctx, lease.OpDisconnect)
 			out.Code = lease.WaitTimeout
 			return out, a.unknownIfQueued(err)
 		case err != nil || !out.isQueued():
 			return out, a.unknownIfQueued(err)
 		case !a.queued:
 			a.queued = true
-			l := newRenewedLease(&a.command, false, out.TTL, nil, s.describeRequest(&a.command, out))
+			l := newTrackedLease(&a.command, false, out.TTL, nil, s.describeRequest(&a.command, out))
 			s.renewer.add(l)
 			defer s.renewer.remove(l)
 		}
-		switch why := a.await(ctx); why {
-		case placeChanged:
-		case callerGone:
-			return Outcome{}, errDisconnected(ctx)
+		switch reason := a.awaitWake(ctx); reason {
+		case wakeClaimChanged:
+		case wakeDisconnected:
+			return TimedResult{}, errDisconnected(ctx)
 		default:
-			return a.leaveQueue(ctx, why)
+			return a.leaveQueue(ctx, reason)
 		}
 	}
 }
 
-// isQueued reports whether the lease waits in the queue.
-func (o *Outcome) isQueued() bool { return o.Code == lease.OK && o.Standing == lease.Waiting }
+// isQueued reports whether the lease is waiting in the queue.
+func (o *TimedResult) isQueued() bool { return o.Code == lease.OK && o.State == lease.Waiting }
 
-// leaveQueue ends the wait of a caller that is still connected.
-func (a *acquisition) leaveQueue(ctx context.Context, why wakeReason) (Outcome, error) {
-	out, err := a.end(ctx, lease.OpEndWait)
+// leaveQueue dequeues the request of a caller that is still connected.
+func (a *acquisition) leaveQueue(ctx context.Context, reason wakeReason) (TimedResult, error) {
+	out, err := a.withdraw(ctx, lease.OpEndWait)
 	switch {
 	case err != nil:
-	case out.isQueued(): // the place belongs to a later attempt of the caller
+	case out.isQueued(): // a later request from the caller owns the claim
 		err = &replica.Error{Code: replica.OutcomeUnknown,
 			Detail: "another request with this lease waits or holds; repeat this one with the same lease"}
-	case out.Code == lease.WaitTimeout && why == sidecarStops:
-		return Outcome{}, replica.NewDrainingError(nil)
+	case out.Code == lease.WaitTimeout && reason == wakeShutdown:
+		return TimedResult{}, replica.NewDrainingError(nil)
 	case out.Code == lease.WaitTimeout && a.noWait:
 		out.Code = lease.LockHeld
 	}
 	return out, a.unknownIfQueued(err)
 }
 
-// waitBriefly changes the attempt to wait for no time at all. It is for a caller that does not want
-// to wait, while an earlier attempt with the same lease is in the queue. The earlier attempt may
-// come from a sidecar that has crashed. The end of the wait removes both attempts from the queue.
-// If the new attempt were only refused, the lock could be granted to the earlier attempt, which
-// nobody uses.
-func (a *acquisition) waitBriefly() { a.command.Wait, a.noWait, a.until = true, true, time.Now() }
+// useZeroWait makes the request enqueue and time out immediately. It is used when the caller does not want to wait
+// but an earlier request with the same lease is still queued, perhaps from a sidecar that has crashed. The timeout
+// dequeues both requests. If the new request were simply rejected, the lock could later be granted to the abandoned
+// one.
+func (a *acquisition) useZeroWait() { a.command.Wait, a.noWait, a.deadline = true, true, time.Now() }
 
-// unknownIfQueued is asUnknown if the request has been in the queue: the lease may hold the lock by
-// now.
+// unknownIfQueued converts err to OutcomeUnknown if the request has been queued, because the lease may have been
+// granted the lock since.
 func (a *acquisition) unknownIfQueued(err error) error {
 	if !a.queued {
 		return err
 	}
-	return asUnknown(err,
+	return asOutcomeUnknown(err,
 		"the request stood in line, and what became of it could not be learnt; repeat it with the same lease")
 }
 
-// asUnknown turns an error that says "nothing happened" into OutcomeUnknown, because an earlier
-// command of the same request was applied.
-func asUnknown(err error, detail string) error {
-	var made *replica.Error
-	if !errors.As(err, &made) || made.Code == replica.OutcomeUnknown {
+// asOutcomeUnknown converts an error that implies the request had no effect into OutcomeUnknown. It is used when an
+// earlier command of the same request has been applied.
+func asOutcomeUnknown(err error, detail string) error {
+	var replicaErr *replica.Error
+	if !errors.As(err, &replicaErr) || replicaErr.Code == replica.OutcomeUnknown {
 		return err
 	}
 	return &replica.Error{Code: replica.OutcomeUnknown, Detail: detail, Err: err}
 }
 
-// wakeReason is why await returned.
+// wakeReason is the reason why awaitWake returned.
 type wakeReason int
 
 const (
-	placeChanged wakeReason = iota
-	waitTimedOut
-	callerGone
-	sidecarStops
+	wakeClaimChanged wakeReason = iota
+	wakeTimeout
+	wakeDisconnected
+	wakeShutdown
 )
 
-// await waits until the place may have changed. It does not learn what has changed. The caller
-// sends the acquire again, which goes through the log and claims a grant with the full TTL.
-func (a *acquisition) await(ctx context.Context) wakeReason {
+// awaitWake blocks until the claim may have changed or the wait is over. It does not report what changed. To find
+// out, the caller resends the acquire command, which goes through the log and takes up a grant with the full TTL.
+func (a *acquisition) awaitWake(ctx context.Context) wakeReason {
 	s := a.service
-	waiting, cancel := context.WithDeadline(ctx, a.until)
+	waitCtx, cancel := context.WithDeadline(ctx, a.deadline)
 	defer cancel()
-	changed := s.awaitChange(waiting, replica.Watch{Key: a.key, Standing: lease.Waiting}, Linearizable, a.over)
+	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.key, Standing: lease.Waiting}, Linearizable, a.abortWait)
 	switch {
-	case disconnected(ctx): // checked first: only a caller that is still connected gives up its earlier attempts
-		return callerGone
+	case callerDisconnected(ctx): // first, because only a connected caller withdraws its earlier requests
+		return wakeDisconnected
 	case changed:
-		return placeChanged
-	case s.ending.Err() != nil:
-		return sidecarStops
+		return wakeClaimChanged
+	case s.shutdownCtx.Err() != nil:
+		return wakeShutdown
 	}
-	return waitTimedOut
+	return wakeTimeout
 }
 
-// end ends the attempt by one of the operations for that, and returns the result.
-func (a *acquisition) end(ctx context.Context, op lease.Op) (Outcome, error) {
+// withdraw terminates the request with the given operation and returns the result.
+func (a *acquisition) withdraw(ctx context.Context, op lease.Op) (TimedResult, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
-	out, _, err := a.service.submit(ctx, submission{command: a.ending(op), cancels: a.last})
+	out, _, err := a.service.submit(ctx, submission{command: a.withdrawalCommand(op), cancels: a.lastID})
 	if err == nil && (out.Code == lease.NotHolder || out.Code == lease.LeaseEnded && out.Reason == lease.NotEnded) {
-		out.Code = lease.WaitTimeout // the lease never got into the queue, or has left it before
+		out.Code = lease.WaitTimeout // the lease was never queued or is already dequeued
 	}
 	return out, err
 }
 
-// ending returns the command that ends the attempt.
-func (a *acquisition) ending(op lease.Op) lease.Command {
+// withdrawalCommand returns the command that terminates the request with op.
+func (a *acquisition) withdrawalCommand(op lease.Op) lease.Command {
 	return lease.Command{Op: op, Space: a.key.Space, Name: a.key.Name, Lease: a.key.Lease, Attempt: a.command.Attempt}
 }
 
-// withdrawInBackground withdraws an attempt in the background and reports whether it does. If so,
-// the caller must not be told that it holds the lock. The withdrawal is retried until the lease
-// must have expired. So after a network failure of this sidecar, other clients need not wait until
-// the lease expires.
+// withdrawInBackground starts withdrawing a request and reports whether there was anything to withdraw. If it returns
+// true, the lock must not be reported to the caller as held. The withdrawal is retried until the lease is certain to
+// have expired, so that other clients need not wait for the expiry when this sidecar recovers from a network failure.
 func (s *Service) withdrawInBackground(a *acquisition, withdrawal lease.Command, ttl time.Duration) bool {
-	if a.last == (identity{}) {
+	if a.lastID == (commandID{}) {
 		return false // nothing was applied
 	}
-	s.startWithdrawal(submission{command: withdrawal, cancels: a.last}, ttl)
+	s.startWithdrawal(submission{command: withdrawal, cancels: a.lastID}, ttl)
 	return true
 }
 
-// Withdraw withdraws an acquire that has succeeded, because its caller will never be told. c is the
-// command that was passed to Start or AcquireUntil. Withdraw returns at once.
+// Withdraw undoes a successful acquire whose result cannot be delivered to the caller. c is the command that was
+// passed to Start or AcquireUntil. Withdraw does not block.
 func (s *Service) Withdraw(c lease.Command) {
-	s.markAttempt(&c)
-	s.startWithdrawal(submission{command: s.acquisitionOf(&c, 0).ending(lease.OpDisconnect)}, c.TTL)
+	s.tagAttempt(&c)
+	s.startWithdrawal(submission{command: s.newAcquisition(&c, 0).withdrawalCommand(lease.OpDisconnect)}, c.TTL)
 }
 
 func (s *Service) startWithdrawal(sub submission, ttl time.Duration) {
-	s.start(s.ctx, sub, withdrawTimeout+ttl, func(Outcome, identity) {}, func(ctx context.Context, b *begun) {
-		sub.begun = b
+	s.start(s.ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
+		sub.first = first
 		if _, _, err := s.submit(ctx, sub); err != nil {
 			s.cfg.Log.Warn("withdrawing an abandoned acquire failed; its lease will expire", "name", sub.command.Name,
 				"err", err)

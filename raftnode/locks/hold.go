@@ -9,82 +9,81 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Hold is a place at a name that this sidecar keeps while its client's connection lasts. It waits
-// in the queue, claims the grant, and renews the lease together with all others. It knows until
-// when the lease is safe. The caller of Service.Hold must call End. All methods are safe for
-// concurrent use.
+// A Hold is a claim that this sidecar maintains for as long as its client stays connected. It waits in the queue,
+// takes up the grant, renews the lease in batches with other leases, and tracks how long the lease is guaranteed to
+// be valid. The caller of Service.Hold must call Close. All methods are safe for concurrent use.
 type Hold interface {
-	// State returns the current state. A hold whose safe deadline has passed is lost, even if no Raft
-	// leader can be reached.
+	// State returns the current state. A hold is lost once its safe deadline has passed, even if no Raft leader is
+	// reachable.
 	State() HoldState
 	// Changed returns a channel that is signaled when State may have changed. It is nil for holds from
 	// StartHold and Resume, which use a callback instead.
 	Changed() <-chan struct{}
-	// EndWait ends the wait early, and returns at once. If the hold has not been granted by then, it is
-	// lost with the reason [WaitOver] once its lease has left the queue.
-	EndWait()
-	// End ends the hold. It has no effect on the cluster if the hold is lost.
-	End(Ending)
-	// Released ends a hold whose lease the client has released itself.
-	Released()
+	// CancelWait stops waiting in the queue and does not block. Unless the hold has already been granted, it is lost
+	// with reason [WaitTimeout] once its lease has been dequeued.
+	CancelWait()
+	// Close closes the hold. If the hold is lost, Close has no effect on the cluster.
+	Close(CloseOptions)
+	// MarkReleased closes a hold whose lease the client has already released.
+	MarkReleased()
 }
 
-// hold implements Hold. It has a goroutine only while it waits. After that, the renewer reports every change.
+// hold implements Hold. It runs a goroutine only while it is queued. After the grant, the renewer reports all
+// changes.
 type hold struct {
 	service     *Service
 	acquisition *acquisition
-	lease       *renewedLease
+	lease       *trackedLease
 	owner       string
-	changed     func()           // called when the state may have changed
-	changes     replica.Notifier // for Changed
+	onChange    func()           // called when the state may have changed
+	changes     replica.Notifier // returned by Changed
 
-	ctx     context.Context // of run; nil: the hold has never waited
-	cancel  context.CancelFunc
-	endWait func()
-	done    chan struct{} // closed when run returns
+	ctx        context.Context // context of run; nil if the hold was never queued
+	cancel     context.CancelFunc
+	cancelWait func()
+	done       chan struct{} // closed when run returns
 
-	mu        sync.Mutex
-	state     HoldState
-	until     time.Duration // the safe deadline, by the boot clock
-	ended     bool          // End was called
-	stopWatch func()        // of a held lease; nil: there is no watch
+	mu           sync.Mutex
+	state        HoldState
+	safeDeadline time.Duration // in boot time
+	closed       bool          // Close has been called
+	stopWatch    func()        // cancels the watch on a held lease; may be nil
 }
 
 // HoldState is the state of a hold.
 type HoldState struct {
-	Standing lease.Standing // Waiting, Holding, or Absent: the hold is over, see Lost
-	Position int            // in the queue, from 1
-	Token    lease.Token
-	TTL      time.Duration
-	ValidFor time.Duration // Holding: how long the lease is certainly valid, from now
-	Doubt    lease.Code    // why the last renewal failed; OK if it did not
-	Lost     LostReason
-	Why      string // the reason given with a forced release, or why this sidecar did not renew the lease
-	Closing  bool   // this sidecar stops: it closes the connection and releases nothing
+	ClaimState lease.ClaimState // Waiting, Holding, or Absent if the hold is lost
+	Position   int              // queue position, starting at 1
+	Token      lease.Token
+	TTL        time.Duration
+	ValidFor   time.Duration // while Holding, the remaining guaranteed validity
+	RenewErr   lease.Code    // error code of the last renewal, or OK
+	Lost       LostReason
+	Message    string // the reason for a forced release or a missed renewal
+	Closing    bool   // the sidecar is shutting down and will disconnect without releasing
 }
 
-// Jeopardy reports whether a held lease has not been renewed for half of its TTL. A renewal is due
-// after a third, so at least one has failed.
-func (s *HoldState) Jeopardy() bool { return s.Standing == lease.Holding && s.ValidFor < s.TTL/2 }
+// InJeopardy reports whether a held lease has gone unrenewed for half of its TTL. Renewals are due after a third of
+// the TTL, so at least one has failed.
+func (s *HoldState) InJeopardy() bool { return s.ClaimState == lease.Holding && s.ValidFor < s.TTL/2 }
 
-// LostReason is the reason why a hold is over: the lease's end reason, or one of the constants
+// LostReason is the reason why a hold was lost. It is either the end reason of the lease or one of the constants
 // below.
 type LostReason string
 
-// Reasons that are not end reasons of a lease.
+// These loss reasons do not correspond to an end reason of the lease.
 const (
-	WaitOver        LostReason = "wait_timeout"     // the hold was not granted within its wait
-	ClusterReplaced LostReason = "cluster_replaced" // the group no longer exists
-	StaleSidecar    LostReason = "stale_sidecar"    // this sidecar stops, and what it knows is out of date
+	WaitTimeout     LostReason = "wait_timeout"     // the hold was not granted in time
+	ClusterReplaced LostReason = "cluster_replaced" // the cluster no longer exists
+	StaleSidecar    LostReason = "stale_sidecar"    // the sidecar is stopping and its state is stale
 )
 
-// Hold begins to hold a lock, or to campaign, with the lease of c, which must not be used for
-// anything else. wait is how long it stays in the queue: a negative wait has no limit, and with 0
-// it does not wait.
+// Hold acquires a lock or campaigns in an election using the lease in c, which must not be used for anything else.
+// The request stays queued for at most wait. A negative wait means no limit, and zero means not to queue.
 //
-// If the outcome's Code is not OK, there is no hold, and no place or lease remains. ctx limits only
-// this call. A cancelled ctx means that the caller has disconnected.
-func (s *Service) Hold(ctx context.Context, c lease.Command, wait time.Duration) (Hold, Outcome, error) {
+// If the result's Code is not OK, no hold is returned and no claim or lease is left behind. ctx applies only to this
+// call; canceling it signals that the caller has disconnected.
+func (s *Service) Hold(ctx context.Context, c lease.Command, wait time.Duration) (Hold, TimedResult, error) {
 	changes := replica.NewNotifier()
 	h, out, err := s.hold(ctx, c, wait, changes.Notify, nil)
 	if h == nil {
@@ -95,49 +94,50 @@ func (s *Service) Hold(ctx context.Context, c lease.Command, wait time.Duration)
 	return h, out, nil
 }
 
-// hold is Hold, and continues with the first try of the command, if b is not nil.
-func (s *Service) hold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
-	b *begun) (*hold, Outcome, error) {
-	if err := s.admit(ctx, &c, b); err != nil {
-		return nil, Outcome{}, err
+// hold implements Hold. If first is not nil, the command has already been sent once, and hold continues from that
+// result.
+func (s *Service) hold(ctx context.Context, c lease.Command, wait time.Duration, onChange func(),
+	first *firstAttempt) (*hold, TimedResult, error) {
+	if err := s.checkAdmission(ctx, &c, first); err != nil {
+		return nil, TimedResult{}, err
 	}
 	c.Hold, c.Wait = true, wait != 0
-	a := s.acquisitionOf(&c, wait)
-	out, id, err := s.submit(ctx, submission{command: c, begun: b})
-	a.last = id
-	if err == nil && out.Code != lease.OK && out.Standing == lease.Waiting {
-		a.waitBriefly()
+	a := s.newAcquisition(&c, wait)
+	out, id, err := s.submit(ctx, submission{command: c, first: first})
+	a.lastID = id
+	if err == nil && out.Code != lease.OK && out.State == lease.Waiting {
+		a.useZeroWait()
 		out, err = a.run(ctx)
 	}
 	if err != nil || out.Code != lease.OK {
-		if disconnected(ctx) && s.withdrawInBackground(a, a.ending(lease.OpDisconnect), c.TTL) {
-			return nil, Outcome{}, errDisconnected(ctx)
+		if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(lease.OpDisconnect), c.TTL) {
+			return nil, TimedResult{}, errDisconnected(ctx)
 		}
 		return nil, out, err
 	}
-	return s.newHold(a, &out, changed), out, nil
+	return s.newHold(a, &out, onChange), out, nil
 }
 
-// newHold returns the hold for a place that an acquisition has got.
-func (s *Service) newHold(a *acquisition, out *Outcome, changed func()) *hold {
-	h := &hold{service: s, acquisition: a, owner: out.Owner, changed: changed,
+// newHold returns a hold for the claim that a has obtained.
+func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *hold {
+	h := &hold{service: s, acquisition: a, owner: out.Owner, onChange: onChange,
 		state: HoldState{TTL: out.TTL}}
-	h.lease = newRenewedLease(&a.command, true, out.TTL, h.renewed, h.describe)
+	h.lease = newTrackedLease(&a.command, true, out.TTL, h.onRenewal, h.describe)
 	h.lease.watch = h.watch
 	s.renewer.add(h.lease)
 	s.holds.add(h)
-	h.update(keptOf(out), out.sent)
-	// LoseAll and EndWaits may have run before the hold was added.
-	if s.cfg.Group.Cluster() != a.last.cluster {
-		h.lose(ClusterReplaced)
+	h.update(keepAliveResultOf(out), out.sent)
+	// LoseAll and CancelWaits may have run before the hold was added.
+	if s.cfg.State.Cluster() != a.lastID.cluster {
+		h.markLost(ClusterReplaced)
 	}
-	if s.ending.Err() != nil {
-		h.askToClose()
+	if s.shutdownCtx.Err() != nil {
+		h.requestClose()
 	}
-	if out.Standing == lease.Waiting {
+	if out.State == lease.Waiting {
 		h.ctx, h.cancel = context.WithCancel(s.ctx)
-		over, endWait := context.WithCancel(h.ctx)
-		a.over, h.endWait = over.Done(), endWait
+		waitCtx, cancelWait := context.WithCancel(h.ctx)
+		a.abortWait, h.cancelWait = waitCtx.Done(), cancelWait
 		h.done = make(chan struct{})
 		if !s.cfg.Go(h.run) {
 			close(h.done)
@@ -146,9 +146,9 @@ func (s *Service) newHold(a *acquisition, out *Outcome, changed func()) *hold {
 	return h
 }
 
-func keptOf(out *Outcome) lease.Kept {
-	return lease.Kept{Code: out.Code, Standing: out.Standing, Token: out.Token, Remaining: out.Remaining,
-		Position: out.Position, Reason: out.Reason, Why: out.Why}
+func keepAliveResultOf(out *TimedResult) lease.RenewalResult {
+	return lease.RenewalResult{Code: out.Code, State: out.State, Token: out.Token, Remaining: out.Remaining,
+		Position: out.Position, Reason: out.Reason, Message: out.Message}
 }
 
 func (h *hold) Changed() <-chan struct{} { return h.changes }
@@ -156,95 +156,95 @@ func (h *hold) Changed() <-chan struct{} { return h.changes }
 func (h *hold) State() HoldState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.state.Standing == lease.Holding {
-		if h.state.ValidFor = h.service.validFor(h.until); h.state.ValidFor == 0 {
-			h.loseLocked(LostReason(lease.Expired.String()), "")
+	if h.state.ClaimState == lease.Holding {
+		if h.state.ValidFor = h.service.validFor(h.safeDeadline); h.state.ValidFor == 0 {
+			h.markLostLocked(LostReason(lease.Expired.String()), "")
 		}
 	}
 	return h.state
 }
 
-func (h *hold) describe() Keeping {
+func (h *hold) describe() ActiveClient {
 	key := h.acquisition.key
-	return Keeping{key.Space, key.Name, h.owner, false, h.State()}
+	return ActiveClient{key.Space, key.Name, h.owner, false, h.State()}
 }
 
-// renewed takes a result from the renewer.
-func (h *hold) renewed(r renewal) {
-	if r.doubt != lease.OK {
+// onRenewal handles a result from the renewer.
+func (h *hold) onRenewal(r renewalResult) {
+	if r.errCode != lease.OK {
 		h.mu.Lock()
-		h.state.Doubt = r.doubt
-		h.state.Closing = h.state.Closing || r.doubt == replica.Draining
+		h.state.RenewErr = r.errCode
+		h.state.Closing = h.state.Closing || r.errCode == replica.Draining
 		h.mu.Unlock()
-		h.changed()
+		h.onChange()
 		return
 	}
-	h.update(r.Kept, r.sent)
+	h.update(r.RenewalResult, r.sent)
 }
 
-// update applies the state machine's answer about the lease. sent is when the command was first
-// sent.
-func (h *hold) update(k lease.Kept, sent time.Duration) {
+// update applies the lease state reported by the state machine. sent is the time at which the command was first sent.
+func (h *hold) update(k lease.RenewalResult, sent time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.ended || h.state.Lost != "" {
+	if h.closed || h.state.Lost != "" {
 		return
 	}
-	defer h.changed()
+	defer h.onChange()
 	if k.Code != lease.OK {
 		reason := k.Reason
 		if reason == lease.NotEnded {
-			reason = lease.Expired // it expired so long ago that the state machine has no record of it
+			reason = lease.Expired // expired too long ago to have a tombstone
 		}
-		h.loseLocked(LostReason(reason.String()), k.Why)
+		h.markLostLocked(LostReason(reason.String()), k.Message)
 		return
 	}
-	h.state.Doubt = lease.OK
+	h.state.RenewErr = lease.OK
 	until := safeUntil(k.Remaining, h.state.TTL, sent)
 	switch {
-	case k.Standing == lease.Waiting && h.state.Standing == lease.Holding:
-		return // a later answer came first
-	case k.Standing == lease.Holding && h.state.Standing == lease.Waiting && h.service.validFor(until) == 0:
-		return // the command was sent too long ago, before an outage: run asks again
+	case k.State == lease.Waiting && h.state.ClaimState == lease.Holding:
+		return // a newer response has already arrived
+	case k.State == lease.Holding && h.state.ClaimState == lease.Waiting && h.service.validFor(until) == 0:
+		return // stale response from before an outage; run retries
 	}
-	if k.Standing == lease.Holding && h.state.Standing != lease.Holding {
-		h.service.renewer.granted(h.lease, h.state.TTL)
+	if k.State == lease.Holding && h.state.ClaimState != lease.Holding {
+		h.service.renewer.markGranted(h.lease, h.state.TTL)
 	}
-	h.state.Standing, h.state.Position, h.state.Token = k.Standing, k.Position, k.Token
-	if k.Standing != lease.Holding {
+	h.state.ClaimState, h.state.Position, h.state.Token = k.State, k.Position, k.Token
+	if k.State != lease.Holding {
 		return
 	}
-	h.until = max(h.until, until)
+	h.safeDeadline = max(h.safeDeadline, until)
 	if key := h.acquisition.key; key.Space == lease.Elections {
-		h.service.cfg.Leaderships.set(key.Name, key.Lease, k.Token, sent, h.until)
+		h.service.cfg.Elections.set(key.Name, key.Lease, k.Token, sent, h.safeDeadline)
 	}
 }
 
-// lose ends the hold without asking the group, unless it has ended.
-func (h *hold) lose(reason LostReason) {
+// markLost marks the hold as lost without contacting the cluster. It does nothing if the hold is already closed or
+// lost.
+func (h *hold) markLost(reason LostReason) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.ended && h.state.Lost == "" {
-		h.loseLocked(reason, "")
+	if !h.closed && h.state.Lost == "" {
+		h.markLostLocked(reason, "")
 	}
 }
 
-func (h *hold) loseLocked(reason LostReason, why string) {
+func (h *hold) markLostLocked(reason LostReason, message string) {
 	s, key := h.service, h.acquisition.key
-	if h.state.Standing == lease.Holding && reason == LostReason(lease.Expired.String()) {
-		why = s.cfg.Pauses.Explain(h.until)
+	if h.state.ClaimState == lease.Holding && reason == LostReason(lease.Expired.String()) {
+		message = s.cfg.Pauses.Explain(h.safeDeadline)
 	}
-	if h.state.Standing == lease.Holding && !h.ended {
+	if h.state.ClaimState == lease.Holding && !h.closed {
 		for _, name := range h.lease.names {
-			s.holds.addLoss(Loss{Space: key.Space, Name: name, Owner: h.owner, Token: h.state.Token,
-				Reason: reason, Why: why, Doubt: h.state.Doubt, Ago: s.cfg.Boot()})
+			s.holds.addLoss(Loss{Kind: key.Space, Name: name, Owner: h.owner, Token: h.state.Token,
+				Reason: reason, Message: message, RenewErr: h.state.RenewErr, Ago: s.cfg.BootTime()})
 		}
 	}
-	h.state.Standing, h.state.Position, h.state.ValidFor = lease.Absent, 0, 0
-	h.state.Lost, h.state.Why = reason, why
+	h.state.ClaimState, h.state.Position, h.state.ValidFor = lease.Absent, 0, 0
+	h.state.Lost, h.state.Message = reason, message
 	s.renewer.remove(h.lease)
 	if key.Space == lease.Elections {
-		s.cfg.Leaderships.end(key.Name, key.Lease, s.cfg.Boot())
+		s.cfg.Elections.invalidate(key.Name, key.Lease, s.cfg.BootTime())
 	}
-	h.changed()
+	h.onChange()
 }

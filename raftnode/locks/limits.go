@@ -3,15 +3,15 @@ package locks
 import "time"
 
 const (
-	noLimit          = 10 * 365 * 24 * time.Hour // for a wait in a queue
-	startTimeout     = 5 * time.Second           // for a command that Start has begun
-	withdrawTimeout  = 10 * time.Second          // for withdrawing an acquire whose caller has disconnected
-	detachTimeout    = time.Second               // for a hold to end without releasing its lease
-	renewCheckEvery  = 250 * time.Millisecond    // the renewer looks for leases that are due
-	renewTimeout     = 3 * time.Second           // for one batch of renewals
-	maxRenewInterval = 15 * time.Second          // also for long leases: the sidecar's session must not expire
-	countPlacesEvery = 250 * time.Millisecond    // while AwaitIdle waits
+	unlimitedWait      = 10 * 365 * 24 * time.Hour // stands for an indefinite wait in a queue
+	startTimeout       = 5 * time.Second           // limits a command submitted with Start
+	withdrawTimeout    = 10 * time.Second          // limits withdrawing a disconnected caller's acquire
+	detachTimeout      = time.Second               // limits closing a hold without releasing its lease
+	renewCheckInterval = 250 * time.Millisecond    // how often the renewer checks for due leases
+	renewTimeout       = 3 * time.Second           // limits one batch of renewals
+	maxRenewInterval   = 15 * time.Second          // keeps the deduplication session alive despite long TTLs
+	idlePollInterval   = 250 * time.Millisecond    // how often AwaitIdle counts claims
 
-	removeExpiredEvery = 5 * time.Second // expired leaderships are removed
-	maxAnswerDelay     = time.Minute     // no answer arrives later than this
+	sweepInterval    = 5 * time.Second // how often expired leaderships are removed
+	maxResponseDelay = time.Minute     // upper bound on the delay of a response
 )

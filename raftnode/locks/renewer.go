@@ -12,108 +12,107 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// renewer renews the leases of waiting requests and of holds. All leases that are due go in one
-// command, so the traffic grows with the number of sidecars and not of leases. The renewer does not
-// renew leases that callers renew themselves. Otherwise a candidate that has crashed would lead
-// forever.
+// renewer keeps the leases of waiting requests and holds alive. It batches all due leases into one command, so that
+// traffic grows with the number of sidecars rather than the number of leases. It does not renew leases that callers
+// renew themselves; otherwise a crashed candidate would remain leader forever.
 type renewer struct {
 	service *Service
-	hurried replica.Notifier // has a value when a lease is due before its time
+	wake    replica.Notifier // signaled when a lease needs an early renewal
 
 	mu      sync.Mutex
-	all     map[*renewedLease]struct{}
-	running bool // run has not decided to return
+	tracked map[*trackedLease]struct{}
+	running bool // run is active and has not decided to return
 }
 
-// renewedLease is one lease that is renewed for one request or hold.
-type renewedLease struct {
+// trackedLease is a lease that the renewer keeps alive for one request or hold.
+type trackedLease struct {
 	renewal  lease.Renewal
-	names    []string // that the lease holds or waits for
-	every    time.Duration
+	names    []string // resources that the lease holds or waits for
+	interval time.Duration
 	due      time.Time
-	onResult func(renewal)  // called after each try; may be nil, must not block
-	describe func() Keeping // called with no lock held
+	onResult func(renewalResult) // called after each attempt; may be nil; must not block
+	describe func() ActiveClient // called with no lock held
 
-	watch   func()    // of a hold: begins a watch that calls hurry; called with no lock held
-	watchAt time.Time // when to call it; zero: not now
-	changed bool      // the last watch has ended with a call of hurry
+	watch   func()    // holds only: starts a watch that calls renewNow; called with no lock held
+	watchAt time.Time // when to call watch; zero if not scheduled
+	changed bool      // the last watch has fired
 }
 
-// renewal is the result of one try to renew a lease.
-type renewal struct {
-	lease.Kept
-	sent  time.Duration // when the command was first sent, by the boot clock
-	doubt lease.Code    // why the command failed; then the other fields are not set
+// renewalResult is the result of one attempt to renew a lease.
+type renewalResult struct {
+	lease.RenewalResult
+	sent    time.Duration // when the command was first sent, in boot time
+	errCode lease.Code    // set if the command failed, leaving the other fields empty
 }
 
-// newRenewedLease returns the lease of a command, to be renewed for a waiting request or a hold.
-func newRenewedLease(c *lease.Command, hold bool, ttl time.Duration, onResult func(renewal),
-	describe func() Keeping) *renewedLease {
+// newTrackedLease returns a trackedLease for the lease of c, which belongs to a waiting request or a hold.
+func newTrackedLease(c *lease.Command, hold bool, ttl time.Duration, onResult func(renewalResult),
+	describe func() ActiveClient) *trackedLease {
 	r := lease.Renewal{Space: c.Space, Name: c.Name, Lease: c.Lease, Attempt: c.Attempt, Hold: hold}
-	return &renewedLease{renewal: r, names: c.Names(), every: renewEvery(ttl, hold), onResult: onResult, describe: describe}
+	return &trackedLease{renewal: r, names: c.Names(), interval: renewInterval(ttl, hold), onResult: onResult, describe: describe}
 }
 
-// add renews a lease every third of its TTL, until remove is called.
-func (r *renewer) add(l *renewedLease) {
+// add starts renewing l at its interval until remove is called.
+func (r *renewer) add(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.due = time.Now().Add(l.every)
-	r.all[l] = struct{}{}
+	l.due = time.Now().Add(l.interval)
+	r.tracked[l] = struct{}{}
 	if !r.running {
 		r.running = r.service.cfg.Go(r.run)
 	}
 }
 
-// renewEvery returns a third of the TTL, so that two tries may fail. The lease of a hold that waits
+// renewInterval returns a third of the TTL, which tolerates two failed renewals. While a hold is queued, its lease
 // has the TTL of a waiter.
-func renewEvery(ttl time.Duration, hold bool) time.Duration {
+func renewInterval(ttl time.Duration, hold bool) time.Duration {
 	if hold {
 		return min(ttl/3, lease.WaitingTTL/3, maxRenewInterval)
 	}
 	return min(ttl, lease.WaitingTTL) / 3
 }
 
-// granted renews the lease of a hold at the interval of its own TTL from now on, because the hold
-// no longer waits. The next check begins to watch it: most locks are held for less time than that.
-func (r *renewer) granted(l *renewedLease, ttl time.Duration) {
+// markGranted switches the lease of a newly granted hold to the renewal interval for its own TTL. The watch is
+// deferred to the next check, because most locks are released before then.
+func (r *renewer) markGranted(l *trackedLease, ttl time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.every = min(ttl/3, maxRenewInterval)
-	l.due, l.watchAt = time.Now().Add(l.every), time.Now()
+	l.interval = min(ttl/3, maxRenewInterval)
+	l.due, l.watchAt = time.Now().Add(l.interval), time.Now()
 }
 
-// watched records that a lease is watched.
-func (r *renewer) watched(l *renewedLease) {
+// markWatched cancels the scheduled watch of a lease that is already being watched.
+func (r *renewer) markWatched(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l.watchAt = time.Time{}
 }
 
-// hurry renews a lease at once, because it may have changed.
-func (r *renewer) hurry(l *renewedLease) {
+// renewNow schedules an immediate renewal of a lease that may have changed.
+func (r *renewer) renewNow(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l.due, l.changed = time.Time{}, true
-	r.hurried.Notify()
+	r.wake.Notify()
 }
 
-func (r *renewer) remove(l *renewedLease) {
+func (r *renewer) remove(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.all, l)
+	delete(r.tracked, l)
 }
 
-// run renews leases until there are none, or until the node closes.
+// run renews leases until none are left or the node closes.
 func (r *renewer) run() {
 	ctx := r.service.ctx
-	ticker := time.NewTicker(renewCheckEvery)
+	ticker := time.NewTicker(renewCheckInterval)
 	defer ticker.Stop()
-	for !r.mayEnd() {
+	for !r.stopIfIdle() {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-		case <-r.hurried:
+		case <-r.wake:
 		}
 		due, unwatched := r.takeDue(time.Now())
 		for _, l := range unwatched {
@@ -127,23 +126,23 @@ func (r *renewer) run() {
 	}
 }
 
-// mayEnd reports whether run has nothing to do. The next lease then starts it again.
-func (r *renewer) mayEnd() bool {
+// stopIfIdle reports whether run should return because there are no leases. The next call to add restarts it.
+func (r *renewer) stopIfIdle() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.running = len(r.all) > 0
+	r.running = len(r.tracked) > 0
 	return !r.running
 }
 
-// takeDue returns the leases that are due before the next check, and sets when they are due again.
-// unwatched are the leases whose watch is due.
-func (r *renewer) takeDue(now time.Time) (due, unwatched []*renewedLease) {
+// takeDue returns the leases that are due before the next check and schedules their next renewal. It also returns the
+// leases whose watch should be started.
+func (r *renewer) takeDue(now time.Time) (due, unwatched []*trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for l := range r.all {
-		if l.due.Before(now.Add(renewCheckEvery)) {
+	for l := range r.tracked {
+		if l.due.Before(now.Add(renewCheckInterval)) {
 			due = append(due, l)
-			l.due = now.Add(l.every)
+			l.due = now.Add(l.interval)
 		}
 		if !l.watchAt.IsZero() && !now.Before(l.watchAt) {
 			unwatched = append(unwatched, l)
@@ -154,7 +153,7 @@ func (r *renewer) takeDue(now time.Time) (due, unwatched []*renewedLease) {
 }
 
 // renew sends one batch and reports the results.
-func (r *renewer) renew(ctx context.Context, batch []*renewedLease) {
+func (r *renewer) renew(ctx context.Context, batch []*trackedLease) {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: make([]lease.Renewal, len(batch))}
@@ -162,38 +161,39 @@ func (r *renewer) renew(ctx context.Context, batch []*renewedLease) {
 		c.Renewals[i] = l.renewal
 	}
 	out, _, err := r.service.submit(ctx, submission{command: c, retryOverload: true})
-	if err == nil && len(out.Kept) != len(batch) {
+	if err == nil && len(out.Renewals) != len(batch) {
 		err = errors.New("an answer that does not fit the question")
 	}
 	if err != nil {
 		r.service.cfg.Log.Warn("could not renew leases that this sidecar keeps; trying again", "leases", len(batch), "err",
 			err)
 	}
-	r.schedule(batch, err == nil)
+	r.reschedule(batch, err == nil)
 	for i, l := range batch {
 		switch {
 		case l.onResult == nil:
 		case err != nil:
-			l.onResult(renewal{doubt: doubtOf(err)})
+			l.onResult(renewalResult{errCode: renewErrCode(err)})
 		default:
-			l.onResult(renewal{Kept: out.Kept[i], sent: out.sent})
+			l.onResult(renewalResult{RenewalResult: out.Renewals[i], sent: out.sent})
 		}
 	}
 }
 
-// doubtOf returns the code that a holder receives while its lease cannot be renewed. An unknown
-// outcome counts as no quorum, because the renewal was not confirmed.
-func doubtOf(err error) lease.Code {
-	var made *replica.Error
-	if errors.As(err, &made) && made.Code != replica.OutcomeUnknown {
-		return made.Code
+// renewErrCode returns the error code reported to a holder whose lease could not be renewed. An unknown outcome is
+// reported as NoQuorum, because the renewal was not confirmed.
+func renewErrCode(err error) lease.Code {
+	var replicaErr *replica.Error
+	if errors.As(err, &replicaErr) && replicaErr.Code != replica.OutcomeUnknown {
+		return replicaErr.Code
 	}
 	return replica.NoQuorum
 }
 
-// schedule makes leases that could not be renewed due at once. The next check begins another watch for each lease
-// that was renewed and whose last watch has ended. Without a Raft leader, each watch would end at once.
-func (r *renewer) schedule(batch []*renewedLease, renewed bool) {
+// reschedule makes the leases in batch due immediately if their renewal failed. If it succeeded, leases whose watch
+// has fired get a new watch at the next check. Watches are not restarted after a failure, because without a Raft
+// leader each one would fire immediately.
+func (r *renewer) reschedule(batch []*trackedLease, renewed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range batch {
@@ -205,10 +205,10 @@ func (r *renewer) schedule(batch []*renewedLease, renewed bool) {
 	}
 }
 
-// leases returns all leases. Call their describe functions without the lock of the renewer, because
-// a hold may lock the renewer while it is locked itself.
-func (r *renewer) leases() []*renewedLease {
+// leases returns all tracked leases. Their describe functions must be called without holding r.mu, because a hold may
+// acquire r.mu while holding its own mutex.
+func (r *renewer) leases() []*trackedLease {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Collect(maps.Keys(r.all))
+	return slices.Collect(maps.Keys(r.tracked))
 }

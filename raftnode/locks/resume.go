@@ -7,58 +7,58 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Resume makes holds of names that the leases of their clients hold already, with one command for all
-// of them. list has the acquires that StartHold would get. done gets the outcome of each, and changed
-// is called for each, as for StartHold.
-func (s *Service) Resume(ctx context.Context, list []lease.Command, changed func(i int),
-	done func(i int, h Hold, out Outcome, err error)) {
+// Resume creates holds for resources that the clients' leases already hold, using a single command for all of them.
+// acquires contains the commands that would be passed to StartHold. The changed and done callbacks work as in
+// StartHold and receive the index of the command.
+func (s *Service) Resume(ctx context.Context, acquires []lease.Command, changed func(i int),
+	done func(i int, h Hold, out TimedResult, err error)) {
 	sub := submission{command: lease.Command{Op: lease.OpResume}, retryOverload: true}
-	for i := range list {
-		c := &list[i]
-		s.markAttempt(c)
+	for i := range acquires {
+		c := &acquires[i]
+		s.tagAttempt(c)
 		c.Hold = true
 		sub.command.Renewals = append(sub.command.Renewals,
-			lease.Renewal{Space: c.Space, Name: c.Name, More: c.More, Lease: c.Lease, Attempt: c.Attempt, Hold: true})
+			lease.Renewal{Space: c.Space, Name: c.Name, ExtraNames: c.ExtraNames, Lease: c.Lease, Attempt: c.Attempt, Hold: true})
 	}
-	settled := func(all Outcome, id identity) {
-		for i := range list {
-			out, err := s.resumed(&list[i], &all, i)
+	complete := func(batch TimedResult, id commandID) {
+		for i := range acquires {
+			out, err := s.resumeResult(&acquires[i], &batch, i)
 			if err != nil || out.Code != lease.OK {
 				done(i, nil, out, err)
 				continue
 			}
-			a := s.acquisitionOf(&list[i], 0)
-			a.last = id
+			a := s.newAcquisition(&acquires[i], 0)
+			a.lastID = id
 			done(i, s.newHold(a, &out, func() { changed(i) }), out, nil)
 		}
 	}
-	s.start(ctx, sub, startTimeout, settled, func(ctx context.Context, b *begun) {
-		sub.begun = b
-		all, id, err := s.submit(ctx, sub)
+	s.start(ctx, sub, startTimeout, complete, func(ctx context.Context, first *firstAttempt) {
+		sub.first = first
+		batch, id, err := s.submit(ctx, sub)
 		if err == nil {
-			settled(all, id)
+			complete(batch, id)
 			return
 		}
-		for i := range list {
-			done(i, nil, Outcome{}, err)
+		for i := range acquires {
+			done(i, nil, TimedResult{}, err)
 		}
 	})
 }
 
-// resumed returns the outcome for one of the leases that a command has resumed.
-func (s *Service) resumed(c *lease.Command, all *Outcome, i int) (Outcome, error) {
-	if len(all.Kept) <= i {
-		return Outcome{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "an answer that does not fit the question"}
+// resumeResult extracts the result for the i'th lease from the result of a resume command.
+func (s *Service) resumeResult(c *lease.Command, batch *TimedResult, i int) (TimedResult, error) {
+	if len(batch.Renewals) <= i {
+		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "an answer that does not fit the question"}
 	}
-	k := &all.Kept[i]
-	out := s.outcome(lease.Result{Code: k.Code, Index: all.Index, Standing: k.Standing, Lease: c.Lease,
-		Owner: k.Owner, Token: k.Token, Limit: k.Limit, TTL: k.Remaining, Remaining: k.Remaining, // it was just renewed
-		Reason: k.Reason, Why: k.Why}, all.sent)
+	k := &batch.Renewals[i]
+	out := s.newTimedResult(lease.Result{Code: k.Code, Index: batch.Index, State: k.State, Lease: c.Lease,
+		Owner: k.Owner, Token: k.Token, Limit: k.Limit, TTL: k.Remaining, Remaining: k.Remaining, // just renewed
+		Reason: k.Reason, Message: k.Message}, batch.sent)
 	switch {
 	case out.Code == lease.LeaseMismatch:
 		out.Code = lease.NotHolder
-	case out.late():
-		return Outcome{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "the answer came when the lease could have expired"}
+	case out.arrivedLate():
+		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "the answer came when the lease could have expired"}
 	}
 	return out, nil
 }

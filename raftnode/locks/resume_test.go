@@ -8,13 +8,13 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// TestResume_SomeLeasesHold_OthersAreRefused resumes three leases with one command, as after a restart
+// TestResume_SomeLeasesHold_OthersAreRejected resumes three leases with one command, as after a restart
 // of the sidecar.
-func TestResume_SomeLeasesHold_OthersAreRefused(t *testing.T) {
-	withService(t, func(t *testing.T, g *memoryGroup, s *Service) {
-		x, y, z := acquire(lease.Locks, "x", "x"), acquire(lease.Elections, "y", "y"), acquire(lease.Locks, "x", "z")
+func TestResume_SomeLeasesHold_OthersAreRejected(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		x, y, z := acquireCmd(lease.Locks, "x", "x"), acquireCmd(lease.Elections, "y", "y"), acquireCmd(lease.Locks, "x", "z")
 		for _, c := range []lease.Command{x, y} {
-			if out, err := s.Do(t.Context(), c); err != nil || out.Standing != lease.Holding {
+			if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
 				t.Fatalf("%+v %v", out, err)
 			}
 		}
@@ -23,7 +23,7 @@ func TestResume_SomeLeasesHold_OthersAreRefused(t *testing.T) {
 			list[i].Attempt = 2
 		}
 		holds, codes := make([]Hold, 3), make([]lease.Code, 3)
-		s.Resume(t.Context(), list, func(int) {}, func(i int, h Hold, out Outcome, err error) {
+		s.Resume(t.Context(), list, func(int) {}, func(i int, h Hold, out TimedResult, err error) {
 			if holds[i], codes[i] = h, out.Code; err != nil {
 				t.Error(err)
 			}
@@ -35,13 +35,13 @@ func TestResume_SomeLeasesHold_OthersAreRefused(t *testing.T) {
 		time.Sleep(3 * x.TTL)
 		synctest.Wait()
 		for _, h := range holds[:2] {
-			if now := h.State(); now.Standing != lease.Holding || now.TTL != x.TTL {
+			if now := h.State(); now.ClaimState != lease.Holding || now.TTL != x.TTL {
 				t.Errorf("%+v", now)
 			}
-			h.End(Ending{Release: true, Told: true, Latest: true})
+			h.Close(CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true})
 		}
 		synctest.Wait()
-		if out, err := s.Do(t.Context(), z); err != nil || out.Standing != lease.Holding {
+		if out, err := s.Do(t.Context(), z); err != nil || out.State != lease.Holding {
 			t.Errorf("after the release: %+v %v", out, err)
 		}
 	})

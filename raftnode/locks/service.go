@@ -1,9 +1,9 @@
-// Package locks serves the clients of a sidecar. It submits their commands with retries, waits in
-// the queue for them, and renews their leases. It knows which of them lead an election without a
-// network request.
+// Package locks implements the lock and election operations that a sidecar offers its clients. It submits their
+// commands to Raft with retries and deduplication, waits in lock queues on their behalf, and renews their leases. It
+// also tracks which local candidates lead an election, so that a leader check needs no network request.
 //
-// The package reaches the replicated state only through Group. It is not for other modules: any
-// release may change it.
+// The package accesses the replicated state only through [ReplicatedState]. It is not intended for use by other
+// modules, and any release may change it.
 package locks
 
 import (
@@ -17,28 +17,29 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Group gives access to the replicated state.
+// ReplicatedState provides access to the cluster's replicated state machine.
 //
-// An error of Propose, of its result or of Read wraps replica.ErrNotApplied if it is certain that nothing happened.
-type Group interface {
-	// Admit returns a *replica.Error while this node is in no group.
+// An error from Propose, from a proposal's result, or from Read wraps [replica.ErrNotApplied] if the operation is
+// known to have had no effect.
+type ReplicatedState interface {
+	// This method returns a *replica.Error until the node has joined a cluster.
 	Admit() error
-	// Cluster returns the ID of the cluster to which this node belongs. The cluster of an agent can
-	// change.
+	// Cluster returns the ID of the cluster that this node belongs to. On a proxy, the ID can change.
 	Cluster() string
-	// Propose sends a command to the Raft leader once, and p.Done gets the result. If that leader is of another
-	// cluster, Propose does not send the command, and the result's code is lease.UnknownSession. If Propose
-	// returns an error, nothing was sent, and p.Done is not called.
-	Propose(cluster string, p *replica.Proposal, r replica.Rank) error
-	// Read asks the Raft leader once. A majority of voters confirms the leader before it answers.
-	Read(ctx context.Context, q lease.Query) (lease.Answer, error)
-	// ReadLocal answers from this node's replica.
-	ReadLocal(q lease.Query) (lease.Answer, ReadInfo, error)
-	// Watch calls notify once when w is outdated by the state of the Raft leader or, if c is Local,
-	// of this node. It may call notify too early. notify must not block. stop ends the watch.
+	// Propose sends a command to the Raft leader without retrying and passes the result to p.Done. If the leader
+	// belongs to a different cluster, the command is not sent and the result code is lease.UnknownSession. If Propose
+	// returns an error, nothing was sent and p.Done is not called.
+	Propose(cluster string, p *replica.Proposal, r replica.QueueOptions) error
+	// Read sends a linearizable query to the Raft leader without retrying. The leader verifies its leadership with a
+	// quorum before it responds.
+	Read(ctx context.Context, q lease.Query) (lease.QueryResult, error)
+	// ReadLocal serves a query from this node's replica.
+	ReadLocal(q lease.Query) (lease.QueryResult, ReadInfo, error)
+	// Watch calls notify once, when the state no longer matches w. It watches the Raft leader's state, or this node's
+	// if c is Local. Spurious notifications are possible, and notify must not block. Calling stop cancels the watch.
 	Watch(w replica.Watch, c Consistency, notify func()) (stop func())
-	// CountPlaces returns the number of places that clients hold or wait for through this sidecar.
-	// known is false if neither the Raft leader nor this node's replica can answer.
+	// This method returns the number of claims, held or queued, that clients have made through this sidecar. known is
+	// false if neither the Raft leader nor the local replica can provide it.
 	CountPlaces(ctx context.Context) (count int, known bool)
 	// LeaderChanged returns a channel that is closed when the Raft leader or the connection to it
 	// changes.
@@ -49,116 +50,115 @@ type Group interface {
 
 // Config is the configuration of a Service. All fields are required.
 type Config struct {
-	Group       Group
-	Leaderships *Leaderships
-	NodeID      string
-	Name        string               // of this sidecar
-	Boot        func() time.Duration // a clock that counts suspended time and never runs slow
-	Pauses      *replica.Pauses
-	Log         *slog.Logger
-	// Go runs a function in a goroutine for which the node waits when it closes. It returns false
-	// if the node is closing, and does not run the function then.
+	State     ReplicatedState
+	Elections *ElectionCache
+	NodeID    string
+	Name      string               // name of this sidecar
+	BootTime  func() time.Duration // clock that includes suspended time and never runs slow
+	Pauses    *replica.PauseDetector
+	Log       *slog.Logger
+	// Go runs a function in a goroutine that the node waits for when it closes. If the node is already closing, Go
+	// returns false without running the function.
 	Go func(func()) bool
 }
 
 // Service serves the clients of one sidecar. All methods are safe for concurrent use.
 type Service struct {
 	cfg     Config
-	ctx     context.Context // ends when the node closes
-	session session
+	ctx     context.Context // canceled when the node closes
+	session dedupSession
 	renewer *renewer
 	holds   holdSet
 
-	draining atomic.Bool
-	ending   context.Context // ends with EndWaits
-	endWaits func()
+	draining      atomic.Bool
+	shutdownCtx   context.Context // canceled by CancelWaits
+	beginShutdown func()
 }
 
-// New returns a service that runs until ctx ends.
+// New returns a Service that runs until ctx is done.
 func New(ctx context.Context, cfg Config) *Service {
-	s := &Service{cfg: cfg, ctx: ctx, session: session{opening: make(chan struct{}, 1)},
-		holds: holdSet{byKey: map[replica.Key][]*hold{}}}
-	s.ending, s.endWaits = context.WithCancel(context.Background())
-	s.renewer = &renewer{service: s, hurried: replica.NewNotifier(), all: map[*renewedLease]struct{}{}}
+	s := &Service{cfg: cfg, ctx: ctx, session: dedupSession{opening: make(chan struct{}, 1)},
+		holds: holdSet{byKey: map[replica.WatchKey][]*hold{}}}
+	s.shutdownCtx, s.beginShutdown = context.WithCancel(context.Background())
+	s.renewer = &renewer{service: s, wake: replica.NewNotifier(), tracked: map[*trackedLease]struct{}{}}
 	return s
 }
 
-// Drain makes this sidecar refuse new leases and new places at a name. Clients that have a place
-// keep it, renew it and resume their holds.
+// Drain makes this sidecar reject new leases and new claims. Clients can still keep and renew their existing claims
+// and resume their holds.
 func (s *Service) Drain() { s.draining.Store(true) }
 
 // Draining reports whether Drain has been called.
 func (s *Service) Draining() bool { return s.draining.Load() }
 
-// AwaitIdle waits until clients neither hold nor wait for anything through this sidecar, and
-// returns 0. Until then they can renew and release here. If ctx ends first, AwaitIdle returns the
-// number of places that are left.
-func (s *Service) AwaitIdle(ctx context.Context) (left int) {
-	ticker := time.NewTicker(countPlacesEvery)
+// AwaitIdle blocks until no client holds or waits for anything through this sidecar, and then returns 0. Clients can
+// renew and release in the meantime. If ctx is done first, AwaitIdle returns the number of remaining claims.
+func (s *Service) AwaitIdle(ctx context.Context) (remaining int) {
+	ticker := time.NewTicker(idlePollInterval)
 	defer ticker.Stop()
 	for {
-		count, known := s.cfg.Group.CountPlaces(ctx)
+		count, known := s.cfg.State.CountPlaces(ctx)
 		if !known {
-			count = max(left, 1) // keep the last count; at first, assume one
+			count = max(remaining, 1) // keep the last count, or assume one claim
 		}
-		left = count
-		if left == 0 {
+		remaining = count
+		if remaining == 0 {
 			return 0
 		}
 		select {
 		case <-ctx.Done():
-			return left
+			return remaining
 		case <-ticker.C:
 		}
 	}
 }
 
-// EndWaits ends the requests that wait in the queue through this sidecar. Each leaves the queue,
-// and is answered after that is applied. Call it before the API stops. Otherwise the closed
-// connections of waiting clients would leave their places in the queue.
-func (s *Service) EndWaits() {
+// CancelWaits cancels all requests that are queued through this sidecar. Each request is dequeued and gets its
+// response once that has been applied. Call it before stopping the API server; otherwise the claims of waiting
+// clients would stay queued after their connections close.
+func (s *Service) CancelWaits() {
 	s.Drain()
-	s.endWaits()
+	s.beginShutdown()
 	for _, h := range s.holds.list() {
-		h.askToClose()
+		h.requestClose()
 	}
 }
 
-// Ending returns a channel that is closed when this sidecar ends all waits and holds.
-func (s *Service) Ending() <-chan struct{} { return s.ending.Done() }
+// ShutdownCh returns a channel that is closed when this sidecar cancels all waits and holds.
+func (s *Service) ShutdownCh() <-chan struct{} { return s.shutdownCtx.Done() }
 
-// admit returns an error if the group cannot run a command yet, or if the command needs a new lease
-// or place while this sidecar drains. It adds this sidecar's ID to the attempt of an acquire. If
-// the command was sent already, admit has no effect.
-func (s *Service) admit(ctx context.Context, c *lease.Command, b *begun) error {
-	if b != nil {
+// checkAdmission returns an error if the cluster cannot accept commands yet, or if the command would create a lease
+// or claim while this sidecar is draining. It also tags an acquire with this sidecar's ID. It does nothing if the
+// command has already been sent.
+func (s *Service) checkAdmission(ctx context.Context, c *lease.Command, first *firstAttempt) error {
+	if first != nil {
 		return nil
 	}
-	if err := s.cfg.Group.Admit(); err != nil {
+	if err := s.cfg.State.Admit(); err != nil {
 		return err
 	}
-	begins := c.Op == lease.OpCreateLease || c.Op == lease.OpAcquire
-	if begins && s.draining.Load() && !s.hasPlace(ctx, c) {
+	createsState := c.Op == lease.OpCreateLease || c.Op == lease.OpAcquire
+	if createsState && s.draining.Load() && !s.hasClaim(ctx, c) {
 		return replica.NewDrainingError(nil)
 	}
-	s.markAttempt(c)
+	s.tagAttempt(c)
 	return nil
 }
 
-// markAttempt adds this sidecar's ID to the attempt of an acquire.
-func (s *Service) markAttempt(c *lease.Command) {
+// tagAttempt adds this sidecar's ID to the attempt ID of an acquire command.
+func (s *Service) tagAttempt(c *lease.Command) {
 	if c.Op == lease.OpAcquire && c.Attempt != 0 {
-		c.Attempt = lease.AttemptThrough(s.cfg.NodeID, c.Attempt)
+		c.Attempt = lease.NewAttemptID(s.cfg.NodeID, c.Attempt)
 	}
 }
 
-// hasPlace reports whether the lease of an acquire already holds the name or waits for it. It
-// returns false if no Raft leader answers.
-func (s *Service) hasPlace(ctx context.Context, c *lease.Command) bool {
-	if c.Op != lease.OpAcquire || c.Given&lease.GivenLease == 0 {
+// hasClaim reports whether the lease of an acquire command already holds or waits for the resource. It returns false
+// if no Raft leader responds.
+func (s *Service) hasClaim(ctx context.Context, c *lease.Command) bool {
+	if c.Op != lease.OpAcquire || c.Fields&lease.FieldLease == 0 {
 		return false
 	}
 	a, _, err := s.Query(ctx, lease.Query{Kind: lease.QueryLease, Lease: c.Lease}, Linearizable)
-	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Places,
-		func(p lease.Place) bool { return p.Space == c.Space && p.Name == c.Name })
+	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Claims,
+		func(p lease.Claim) bool { return p.Space == c.Space && p.Name == c.Name })
 }

@@ -13,14 +13,14 @@ import (
 )
 
 func TestDo_SessionUnknown_OpensAnother(t *testing.T) {
-	withService(t, func(t *testing.T, _ *memoryGroup, s *Service) {
-		c := acquire(lease.Locks, "l", "holder")
-		if out, err := s.Do(t.Context(), c); err != nil || out.Standing != lease.Holding {
+	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
+		c := acquireCmd(lease.Locks, "l", "holder")
+		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		before := s.session.id
-		s.session.id = 1 << 40 // as if the group had forgotten it
-		if out, err := s.Do(t.Context(), release(c)); err != nil || out.Code != lease.OK {
+		s.session.id = 1 << 40 // as if the cluster had evicted the session
+		if out, err := s.Do(t.Context(), releaseCmd(c)); err != nil || out.Code != lease.OK {
 			t.Errorf("%+v %v", out, err)
 		}
 		if s.session.id == before || s.session.id == 1<<40 {
@@ -29,38 +29,36 @@ func TestDo_SessionUnknown_OpensAnother(t *testing.T) {
 	})
 }
 
-// TestDo_AnswerLateThenNoSession_OutcomeUnknown: the command was applied, though no session can be
-// opened for another try.
-func TestDo_AnswerLateThenNoSession_OutcomeUnknown(t *testing.T) {
-	withService(t, func(t *testing.T, g *memoryGroup, s *Service) {
-		c := acquire(lease.Locks, "l", "holder")
-		g.answering = func(applied *lease.Command) {
+// The command was applied, but no session can be opened for the retry.
+func TestDo_DelayedResponseThenNoSession_OutcomeUnknown(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		c := acquireCmd(lease.Locks, "l", "holder")
+		g.beforeResponse = func(applied *lease.Command) {
 			if applied.Op == lease.OpAcquire {
 				time.Sleep(c.TTL)
-				s.session.lost(identity{applied.Identity, g.cluster}) // another command was told so
+				s.session.invalidate(commandID{applied.CommandID, g.cluster}) // as if another command had found the session unknown
 				g.down.Store(true)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := s.Do(ctx, c)
-		if made, ok := errors.AsType[*replica.Error](err); !ok || made.Code != replica.OutcomeUnknown {
+		if replicaErr, ok := errors.AsType[*replica.Error](err); !ok || replicaErr.Code != replica.OutcomeUnknown {
 			t.Errorf("%v", err)
 		}
 	})
 }
 
-// TestHold_GroupReplacedBeforeHoldIsListed_IsLost: the old group has granted it, and the new one
-// knows nothing of it.
-func TestHold_GroupReplacedBeforeHoldIsListed_IsLost(t *testing.T) {
-	withService(t, func(t *testing.T, g *memoryGroup, s *Service) {
-		g.answering = func(applied *lease.Command) {
+// The old cluster granted the hold, and the new cluster has no record of it.
+func TestHold_ClusterReplacedBeforeRegistration_IsLost(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		g.beforeResponse = func(applied *lease.Command) {
 			if applied.Op == lease.OpAcquire {
 				g.reset("second")
 				s.LoseAll(ClusterReplaced)
 			}
 		}
-		h, _, err := s.Hold(t.Context(), acquire(lease.Locks, "l", "holder"), 0)
+		h, _, err := s.Hold(t.Context(), acquireCmd(lease.Locks, "l", "holder"), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -71,15 +69,15 @@ func TestHold_GroupReplacedBeforeHoldIsListed_IsLost(t *testing.T) {
 }
 
 func TestAcquire_GrantedWhileWaiting_Holds(t *testing.T) {
-	withService(t, func(t *testing.T, g *memoryGroup, s *Service) {
-		holder, waiter := acquire(lease.Locks, "l", "holder"), acquire(lease.Locks, "l", "waiter")
-		if out, err := s.Do(t.Context(), holder); err != nil || out.Standing != lease.Holding {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		holder, waiter := acquireCmd(lease.Locks, "l", "holder"), acquireCmd(lease.Locks, "l", "waiter")
+		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.Holding {
 			t.Fatalf("%+v %v", out, err)
 		}
-		time.AfterFunc(5*time.Second, func() { s.Do(t.Context(), release(holder)) })
+		time.AfterFunc(5*time.Second, func() { s.Do(t.Context(), releaseCmd(holder)) })
 		began := time.Now()
 		out, err := s.Acquire(t.Context(), waiter, time.Minute)
-		if err != nil || out.Standing != lease.Holding || !out.Created || time.Since(began) != 5*time.Second {
+		if err != nil || out.State != lease.Holding || !out.Created || time.Since(began) != 5*time.Second {
 			t.Errorf("after %v: %+v %v", time.Since(began), out, err)
 		}
 		if g.watches != 0 {
@@ -88,22 +86,22 @@ func TestAcquire_GrantedWhileWaiting_Holds(t *testing.T) {
 	})
 }
 
-func TestLeads_ResignedElsewhere_IsNo(t *testing.T) {
-	withService(t, func(t *testing.T, g *memoryGroup, s *Service) {
-		c := acquire(lease.Elections, "e", "chief")
-		if out, err := s.Do(t.Context(), c); err != nil || out.Standing != lease.Holding {
+func TestIsLeader_ResignedThroughOtherSidecar_ReturnsFalse(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		c := acquireCmd(lease.Elections, "e", "chief")
+		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		synctest.Wait()
-		if _, _, leads := s.Leads("e"); !leads || g.watches != 1 {
+		if _, _, leads := s.IsLeader("e"); !leads || g.watches != 1 {
 			t.Fatalf("leads: %v, watches: %d", leads, g.watches)
 		}
 		session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar", Nonce: 7}).Session
-		resign := release(c)
-		resign.Identity = lease.Identity{Session: session, Seq: 1, Low: 1}
+		resign := releaseCmd(c)
+		resign.CommandID = lease.CommandID{Session: session, Seq: 1, MinPendingSeq: 1}
 		g.apply(&resign)
 		synctest.Wait()
-		if _, _, leads := s.Leads("e"); leads {
+		if _, _, leads := s.IsLeader("e"); leads {
 			t.Error("a candidate that has resigned leads")
 		}
 		if g.watches != 0 {
@@ -112,53 +110,52 @@ func TestLeads_ResignedElsewhere_IsNo(t *testing.T) {
 	})
 }
 
-// A client resigns while there is no Raft leader. Then its hold is renewed before the resignation
-// takes effect, and the sidecar is cut off before it hears of that.
-func TestLeads_HoldRenewedBeforeResignationTakesEffect_IsNo(t *testing.T) {
-	withService(t, func(t *testing.T, g *memoryGroup, s *Service) {
-		g.replica = true // a replica that applies nothing
-		c := acquire(lease.Elections, "e", "chief")
+// A client resigns while there is no Raft leader. Its hold is then renewed before the resignation is applied, and the
+// sidecar has not yet received the response to the resignation.
+func TestIsLeader_HoldRenewedBeforeResignApplied_ReturnsFalse(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		g.hasReplica = true // a replica that applies nothing
+		c := acquireCmd(lease.Elections, "e", "chief")
 		h, _, err := s.Hold(t.Context(), c, -1)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var renewed atomic.Bool
-		g.answering = func(applied *lease.Command) {
+		g.beforeResponse = func(applied *lease.Command) {
 			switch applied.Op {
 			case lease.OpKeepAlive:
 				renewed.Store(true)
 			case lease.OpRelease:
-				if _, valid, leads := s.Leads("e"); leads || !renewed.Load() {
+				if _, valid, leads := s.IsLeader("e"); leads || !renewed.Load() {
 					t.Errorf("renewed: %v. The candidate has resigned, and leads for %v", renewed.Load(), valid)
 				}
 			}
 		}
-		time.Sleep(3240 * time.Millisecond) // the renewer begins 10 ms later
+		time.Sleep(3240 * time.Millisecond) // the renewer starts 10 ms later
 		g.down.Store(true)
 		time.AfterFunc(25*time.Millisecond, func() { g.down.Store(false) })
-		if out, err := s.Do(t.Context(), release(c)); err != nil || out.Code != lease.OK {
+		if out, err := s.Do(t.Context(), releaseCmd(c)); err != nil || out.Code != lease.OK {
 			t.Errorf("%+v %v", out, err)
 		}
-		h.End(Ending{})
+		h.Close(CloseOptions{})
 	})
 }
 
-// The sidecar turns to another group while the former one opens a session for it. The other group
-// has given the number of that session to another sidecar, and would answer with what that one's
-// command came to.
-func TestDo_GroupReplacedWhileSessionOpens_OpensAnother(t *testing.T) {
-	withService(t, func(t *testing.T, g *memoryGroup, s *Service) {
-		other := acquire(lease.Locks, "l", "other")
-		g.answering = func(c *lease.Command) {
-			g.answering = nil
+// The sidecar switches to another cluster while the old one is opening a session for it. The new cluster has assigned
+// the same session ID to another sidecar and would return the cached result of that sidecar's command.
+func TestDo_ClusterReplacedWhileSessionOpens_OpensAnother(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		other := acquireCmd(lease.Locks, "l", "other")
+		g.beforeResponse = func(c *lease.Command) {
+			g.beforeResponse = nil
 			g.reset("second")
-			other.Identity = lease.Identity{Session: g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar",
-				Nonce: 1}).Session, Seq: 1, Low: 1}
-			if res := g.apply(&other); res.Standing != lease.Holding {
+			other.CommandID = lease.CommandID{Session: g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar",
+				Nonce: 1}).Session, Seq: 1, MinPendingSeq: 1}
+			if res := g.apply(&other); res.State != lease.Holding {
 				t.Errorf("%+v", res)
 			}
 		}
-		if out, err := s.Do(t.Context(), acquire(lease.Locks, "l", "mine")); err != nil || out.Code != lease.LockHeld {
+		if out, err := s.Do(t.Context(), acquireCmd(lease.Locks, "l", "mine")); err != nil || out.Code != lease.LockHeld {
 			t.Errorf("two clients hold one lock: %+v %v", out, err)
 		}
 	})

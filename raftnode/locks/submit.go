@@ -11,200 +11,201 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Do sends one command through the log and returns its result. It retries until ctx ends: if there
-// is no Raft leader, and if the lease could have expired before the answer arrived. The command
-// takes effect once, however often it is sent.
+// Do submits a command to the Raft log and returns its result. It retries until ctx is done while there is no Raft
+// leader, or when the lease could have expired before the response arrived. Retries are idempotent: the command takes
+// effect at most once.
 //
-// An error is a *replica.Error. If its Code is OutcomeUnknown, the command may have been applied.
-// Otherwise nothing happened. A cancelled ctx means that the caller has disconnected. A campaign is
-// then withdrawn in the background, and the error is OutcomeUnknown.
-func (s *Service) Do(ctx context.Context, c lease.Command) (Outcome, error) {
+// Errors are of type *replica.Error. If the Code is OutcomeUnknown, the command may have been applied; any other code
+// means that it had no effect. Canceling ctx signals that the caller has disconnected. A campaign is then withdrawn
+// in the background, and the error is OutcomeUnknown.
+func (s *Service) Do(ctx context.Context, c lease.Command) (TimedResult, error) {
 	return s.do(ctx, c, nil)
 }
 
-// do is Do, and continues with the first try of the command, if b is not nil.
-func (s *Service) do(ctx context.Context, c lease.Command, b *begun) (Outcome, error) {
-	if err := s.admit(ctx, &c, b); err != nil {
-		return Outcome{}, err
+// do implements Do. If first is not nil, the command has already been sent once, and do continues from that result.
+func (s *Service) do(ctx context.Context, c lease.Command, first *firstAttempt) (TimedResult, error) {
+	if err := s.checkAdmission(ctx, &c, first); err != nil {
+		return TimedResult{}, err
 	}
-	out, id, err := s.submit(ctx, submission{command: c, begun: b})
-	if c.Op == lease.OpAcquire && disconnected(ctx) { // the caller would not learn of its candidacy
-		a := s.acquisitionOf(&c, 0)
-		a.last = id
-		if s.withdrawInBackground(a, a.ending(lease.OpDisconnect), c.TTL) {
-			return Outcome{}, errDisconnected(ctx)
+	out, id, err := s.submit(ctx, submission{command: c, first: first})
+	if c.Op == lease.OpAcquire && callerDisconnected(ctx) { // the caller would never learn that it is a candidate
+		a := s.newAcquisition(&c, 0)
+		a.lastID = id
+		if s.withdrawInBackground(a, a.withdrawalCommand(lease.OpDisconnect), c.TTL) {
+			return TimedResult{}, errDisconnected(ctx)
 		}
 	}
 	return out, err
 }
 
-// submission is one command for the log.
+// submission is a command to submit, together with its options.
 type submission struct {
 	command       lease.Command
-	cancels       identity // of an earlier command, which must not be applied after this one
-	retryOverload bool     // for a client that already has a place: retry while the queue is full
-	begun         *begun   // the first try, if it was made already
+	cancels       commandID     // earlier command that must not be applied after this one
+	retryOverload bool          // retry while the proposal queue is full; for existing claims
+	first         *firstAttempt // set if the command has already been sent
 }
 
-// identify sets the identity with which the command is sent next.
-func (sub *submission) identify(id identity) {
-	sub.command.Identity, sub.command.Cancel = id.Identity, 0
+// setID sets the ID that the command is sent with next.
+func (sub *submission) setID(id commandID) {
+	sub.command.CommandID, sub.command.CancelSeq = id.CommandID, 0
 	if old := sub.cancels; old.Session == id.Session && old.cluster == id.cluster {
-		sub.command.Cancel = old.Seq
+		sub.command.CancelSeq = old.Seq
 	}
 }
 
-// submit retries a command until it has a result or ctx ends. It also returns the identity with
-// which the command was last sent; zero if it is certain that the command was not applied.
-func (s *Service) submit(ctx context.Context, sub submission) (Outcome, identity, error) {
+// submit retries a command until it has a result or ctx is done. It also returns the ID that the command was last
+// sent with, which is zero if the command is known not to have been applied.
+func (s *Service) submit(ctx context.Context, sub submission) (TimedResult, commandID, error) {
 	c := &sub.command
-	var id identity
-	sent := s.cfg.Boot()
-	if sub.begun != nil {
-		sent = sub.begun.sent
+	var id commandID
+	sent := s.cfg.BootTime()
+	if sub.first != nil {
+		sent = sub.first.sent
 	}
 	defer s.beforeSubmit(c, sent)()
-	t := try{service: s, retryOverload: sub.retryOverload || replica.HasPriority(c.Op), begun: sub.begun}
+	r := retrier{service: s, retryOverload: sub.retryOverload || replica.HasPriority(c.Op), first: sub.first}
 	for {
-		next, err := t.begin(ctx)
+		next, err := r.nextID(ctx)
 		if err != nil {
-			return Outcome{}, t.lastSent(id), t.failed(err)
+			return TimedResult{}, r.idIfMaybeApplied(id), r.callerError(err)
 		}
 		id = next
-		sub.identify(id)
-		res, err := t.run(ctx, id.cluster, c)
-		s.session.end(id)
+		sub.setID(id)
+		res, err := r.run(ctx, id.cluster, c)
+		s.session.complete(id)
 		switch {
 		case err != nil:
-			return Outcome{}, t.lastSent(id), err
+			return TimedResult{}, r.idIfMaybeApplied(id), err
 		case res.Code == lease.UnknownSession:
-			s.session.lost(id)
-			if !t.maybeApplied {
+			s.session.invalidate(id)
+			if !r.maybeApplied {
 				continue
 			}
 			// The command may have been applied while the session was alive.
-			return Outcome{}, id, t.unknown(errors.New("the session ended"))
+			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the session ended"))
 		case res.Code == lease.StaleCommand:
-			return Outcome{}, id, t.unknown(errors.New("the answer has been forgotten"))
+			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the answer has been forgotten"))
 		}
-		out := s.outcome(res, sent)
-		if out.late() { // sending it again renews the lease, and returns the time that is left then
-			sent = s.cfg.Boot()
-			t.maybeApplied, t.last = true, errLate
+		out := s.newTimedResult(res, sent)
+		if out.arrivedLate() { // resending renews the lease and returns its new remaining time
+			sent = s.cfg.BootTime()
+			r.maybeApplied, r.lastErr = true, errLateResponse
 			continue
 		}
-		s.cfg.Leaderships.afterSubmit(c, &out, s.cfg.Boot, s.watchLeadership)
+		s.cfg.Elections.afterSubmit(c, &out, s.cfg.BootTime, s.watchLeadership)
 		return out, id, nil
 	}
 }
 
-// errLate is the reason for repeating a command that has been answered.
-var errLate = errors.New("the answer came when the lease could have expired")
+// errLateResponse is the reason for retrying a command whose response arrived too late to be relied on.
+var errLateResponse = errors.New("the answer came when the lease could have expired")
 
-// try sends one command until it has a result.
-type try struct {
+// retrier holds the retry state of one command or query.
+type retrier struct {
 	service       *Service
 	retryOverload bool
 	maybeApplied  bool  // the command may have been applied
-	last          error // of the last time that it was sent
-	begun         *begun
+	lastErr       error // error of the last attempt
+	first         *firstAttempt
 }
 
-// begin returns the identity with which to send the command.
-func (t *try) begin(ctx context.Context) (identity, error) {
-	if t.begun != nil {
-		return t.begun.id, nil
+// nextID returns the ID to send the command with.
+func (r *retrier) nextID(ctx context.Context) (commandID, error) {
+	if r.first != nil {
+		return r.first.id, nil
 	}
-	return t.service.session.begin(ctx, t.service.openSession)
+	return r.service.session.nextID(ctx, r.service.openSession)
 }
 
-// propose sends the command once. If it was sent already, propose returns what came of that.
-func (t *try) propose(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
-	if b := t.begun; b != nil {
-		t.begun = nil
-		return b.result, b.err
+// propose sends the command once. If Start has already sent it, propose returns that result instead.
+func (r *retrier) propose(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
+	if first := r.first; first != nil {
+		r.first = nil
+		return first.result, first.err
 	}
-	p := replica.Proposal{Command: encode(c)}
+	p := replica.Proposal{Command: encodeCommand(c)}
 	return p.Await(ctx, func(p *replica.Proposal) error {
-		return t.service.cfg.Group.Propose(cluster, p, replica.RankOf(c))
+		return r.service.cfg.State.Propose(cluster, p, replica.QueueOptionsFor(c))
 	})
 }
 
-func encode(c *lease.Command) []byte { return lease.Append(make([]byte, 0, 192), c) }
+func encodeCommand(c *lease.Command) []byte { return lease.Append(make([]byte, 0, 192), c) }
 
-// run sends the command only to the given cluster.
-func (t *try) run(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
-	s := t.service
+// run sends the command to the given cluster, and no other, retrying until it gets a result or has to give up.
+func (r *retrier) run(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
+	s := r.service
 	for {
-		changed := s.cfg.Group.LeaderChanged()
-		res, err := t.propose(ctx, cluster, c)
+		changed := s.cfg.State.LeaderChanged()
+		res, err := r.propose(ctx, cluster, c)
 		if err == nil {
 			return res, nil
 		}
 		if !errors.Is(err, replica.ErrNotApplied) {
-			t.maybeApplied = true
+			r.maybeApplied = true
 		}
 		if ctx.Err() != nil {
-			return lease.Result{}, t.failed(ctx.Err())
+			return lease.Result{}, r.callerError(ctx.Err())
 		}
-		if errors.Is(err, replica.ErrQueueFull) && !t.retryOverload {
-			return lease.Result{}, t.failed(err)
+		if errors.Is(err, replica.ErrQueueFull) && !r.retryOverload {
+			return lease.Result{}, r.callerError(err)
 		}
-		t.last = err
+		r.lastErr = err
 		if err := replica.AwaitRetry(ctx, s.ctx, changed); err != nil {
-			return lease.Result{}, t.failed(err)
+			return lease.Result{}, r.callerError(err)
 		}
 	}
 }
 
-// lastSent returns id, or the zero identity if it is certain that the command was not applied.
-func (t *try) lastSent(id identity) identity {
-	if !t.maybeApplied {
-		return identity{}
+// idIfMaybeApplied returns id, or the zero ID if the command is known not to have been applied.
+func (r *retrier) idIfMaybeApplied(id commandID) commandID {
+	if !r.maybeApplied {
+		return commandID{}
 	}
 	return id
 }
 
-// failed returns the error for the caller. err ended the try.
-func (t *try) failed(err error) error {
-	var made *replica.Error
+// callerError converts err, which stopped the retries, into the error for the caller.
+func (r *retrier) callerError(err error) error {
+	var replicaErr *replica.Error
 	switch {
-	case t.maybeApplied: // even if no session could be opened to send it again
-		return t.unknown(err)
-	case errors.As(err, &made):
-		return made
+	case r.maybeApplied: // even if no session could be opened for the retry
+		return r.outcomeUnknownError(err)
+	case errors.As(err, &replicaErr):
+		return replicaErr
 	case errors.Is(err, replica.ErrClosing):
 		return replica.NewDrainingError(err)
 	case errors.Is(err, replica.ErrQueueFull):
 		return &replica.Error{Code: replica.Overloaded,
 			Detail: "too many requests wait to be written to the log; try again shortly", Err: err}
-	case errors.Is(t.last, replica.ErrNoQuorum):
+	case errors.Is(r.lastErr, replica.ErrNoQuorum):
 		return &replica.Error{Code: replica.NoQuorum,
-			Detail: "the Raft leader cannot reach a majority of voters; see GET /v1/cluster", Err: t.last}
+			Detail: "the Raft leader cannot reach a majority of voters; see GET /v1/cluster", Err: r.lastErr}
 	}
 	return &replica.Error{Code: replica.NoLeader, Detail: "no Raft leader could be reached in time; see GET /v1/cluster",
-		Err: errors.Join(err, t.last)}
+		Err: errors.Join(err, r.lastErr)}
 }
 
-func (t *try) unknown(err error) error {
+func (r *retrier) outcomeUnknownError(err error) error {
 	return &replica.Error{Code: replica.OutcomeUnknown,
 		Detail: "the command may or may not have been applied; repeat it with the same lease",
-		Err:    errors.Join(err, t.last)}
+		Err:    errors.Join(err, r.lastErr)}
 }
 
-// openSession opens a session for this sidecar and returns the cluster of the session. If no answer comes, the
-// next call gets the same session. Otherwise many calls without an answer could displace other sidecars' sessions.
+// openSession opens a deduplication session for this sidecar and returns the cluster that it belongs to. If the
+// response is lost, the next call gets the same session. Otherwise, repeated lost responses could evict the sessions
+// of other sidecars.
 func (s *Service) openSession(ctx context.Context) (cluster string, id lease.SessionID, err error) {
-	t := try{service: s, retryOverload: true}
-	cluster = s.cfg.Group.Cluster()
+	r := retrier{service: s, retryOverload: true}
+	cluster = s.cfg.State.Cluster()
 	for s.session.nonce == 0 {
 		s.session.nonce = rand.Uint64()
 	}
-	res, err := t.run(ctx, cluster, &lease.Command{Op: lease.OpOpenSession, Node: s.cfg.Name,
+	res, err := r.run(ctx, cluster, &lease.Command{Op: lease.OpOpenSession, Node: s.cfg.Name,
 		Nonce: s.session.nonce})
 	if err != nil {
-		var made *replica.Error
-		if errors.As(err, &made) && made.Code == replica.OutcomeUnknown {
+		var replicaErr *replica.Error
+		if errors.As(err, &replicaErr) && replicaErr.Code == replica.OutcomeUnknown {
 			return "", 0, &replica.Error{Code: replica.NoLeader, Detail: "no Raft leader answered in time; see GET /v1/cluster",
 				Err: err}
 		}
@@ -220,58 +221,58 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 	return cluster, res.Session, nil
 }
 
-// Outcome is the result of a command, with the time for which its caller may rely on it.
-type Outcome struct {
+// TimedResult is the result of a command together with how long the caller may rely on it.
+type TimedResult struct {
 	lease.Result
-	// ValidFor is how long the lease is certainly valid from now. It is the time that was left when
-	// the state machine applied the command, less the time since the command was first sent, less a
-	// margin. It is zero if the result contains no living lease.
+	// ValidFor is how long the lease is guaranteed to remain valid. It is the lease's remaining time when the command
+	// was applied, minus the time since the command was first sent, minus a safety margin. It is zero if the result
+	// has no live lease.
 	ValidFor time.Duration
 
-	// By the boot clock:
-	sent  time.Duration // when the command was first sent
-	until time.Duration // the safe deadline; 0 if there is none
+	// These fields are in boot time.
+	sent         time.Duration // when the command was first sent
+	safeDeadline time.Duration // 0 if there is none
 }
 
-// outcome combines a result with the time at which this sidecar first sent the command.
-func (s *Service) outcome(res lease.Result, sent time.Duration) Outcome {
-	out := Outcome{Result: res, sent: sent, until: safeUntil(res.Remaining, res.TTL, sent)}
-	if out.until != 0 {
-		out.ValidFor = s.validFor(out.until)
+// newTimedResult combines a result with the time at which this sidecar first sent the command.
+func (s *Service) newTimedResult(res lease.Result, sent time.Duration) TimedResult {
+	out := TimedResult{Result: res, sent: sent, safeDeadline: safeUntil(res.Remaining, res.TTL, sent)}
+	if out.safeDeadline != 0 {
+		out.ValidFor = s.validFor(out.safeDeadline)
 	}
 	return out
 }
 
-// late reports whether the answer says that the lease is alive, but arrived when the lease could have
-// expired. Another lease may hold its names by then, so the caller must not be told "held".
+// arrivedLate reports whether the result shows a live lease but arrived after the lease could have expired. Another
+// lease may hold its resources by now, so they must not be reported to the caller as held.
 //
-// An explicit lease is not late if it had no safe time left when it acquired the name, because a
-// repeated acquire does not renew it.
-func (o *Outcome) late() bool {
-	return o.Code == lease.OK && o.Standing != lease.Waiting && o.until > o.sent && o.ValidFor == 0
+// The result for an explicit lease that had no safe time left when it acquired the resource is not considered late,
+// because retrying the acquire would not renew it.
+func (r *TimedResult) arrivedLate() bool {
+	return r.Code == lease.OK && r.State != lease.Waiting && r.safeDeadline > r.sent && r.ValidFor == 0
 }
 
-// Left returns how long the lease is certainly valid at a time of the boot clock.
-func (o *Outcome) Left(now time.Duration) time.Duration {
-	if o.until == 0 {
-		return o.ValidFor
+// ValidForAt returns how long the lease is guaranteed to remain valid as of now, which is in boot time.
+func (r *TimedResult) ValidForAt(now time.Duration) time.Duration {
+	if r.safeDeadline == 0 {
+		return r.ValidFor
 	}
-	return max(0, o.until-now)
+	return max(0, r.safeDeadline-now)
 }
 
-// validFor returns the time that is left until a safe deadline.
-func (s *Service) validFor(until time.Duration) time.Duration { return max(0, until-s.cfg.Boot()) }
+// validFor returns the time remaining until a safe deadline.
+func (s *Service) validFor(until time.Duration) time.Duration { return max(0, until-s.cfg.BootTime()) }
 
-// safeUntil returns the safe deadline of a lease by the boot clock, or 0 if no lease is alive.
-// remaining is the time that was left when the state machine applied the command, which was after
-// the command had been sent.
+// safeUntil returns the safe deadline of a lease in boot time, or 0 if the lease is not alive. remaining is the
+// lease's remaining time when the command was applied. That happened after the command was sent, so counting from
+// sent is conservative.
 func safeUntil(remaining, ttl, sent time.Duration) time.Duration {
 	if remaining <= 0 {
 		return 0
 	}
-	return sent + remaining - margin(ttl)
+	return sent + remaining - safetyMargin(ttl)
 }
 
-// margin returns the time that is subtracted from the validity of a lease, for rounding, scheduling
-// and clock rates.
-func margin(ttl time.Duration) time.Duration { return max(5*time.Millisecond, ttl/500) }
+// safetyMargin returns the time subtracted from a lease's validity to allow for rounding, scheduling delays and clock
+// drift.
+func safetyMargin(ttl time.Duration) time.Duration { return max(5*time.Millisecond, ttl/500) }

@@ -1,5 +1,5 @@
-// Package config describes the configuration of a sidecar. The function addFlags of package cli
-// explains the struct tags. It is not for other modules: any release may change it.
+// Package config defines the configuration of a node. The struct tags are documented at addFlags in package cli. It
+// is not intended for use by other modules, and any release may change it.
 package config
 
 import (
@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Serve is the configuration of one sidecar: the flags of `sidelock serve`, and what package cli
-// derives from them. Package cli has checked that all fields are in range and agree with each
-// other. Ports may still be taken, and files may be missing.
+// Serve is the configuration of a node: the flags of `sidelock serve` and the values that package cli derives from
+// them. Package cli has validated that all fields are in range and consistent, but ports may still be in use and
+// files may be missing.
 type Serve struct {
 	Config string `flag:"config" placeholder:"FILE" help:"YAML file with any of these settings. Its keys are the flag names."`
 
@@ -62,19 +62,18 @@ type Serve struct {
 	AuditLog string `flag:"audit-log" placeholder:"FILE" secure:"" help:"File that gets a JSON line for each grant, release and refused caller; - is the standard output. Default: none."`
 
 	// Derived from the flags.
-	PeersClosed bool         // the peer port is not opened: nobody may join this group of one
-	DrainAlone  bool         // drain in a group of one too, because DrainTimeout was set
-	Warnings    []string     // for the log; `serve` has logged them already
-	Audit       *slog.Logger // nil: there is no audit log
-	AuditLost   func() int64 // lines that the audit log lacks
+	PeersClosed bool         // do not open the peer port; no node may join this single-node cluster
+	DrainAlone  bool         // drain even a single-node cluster, because DrainTimeout was set
+	Warnings    []string     // already logged by `serve`
+	Audit       *slog.Logger // nil if there is no audit log
+	AuditLost   func() int64 // returns the number of dropped audit log lines
 }
 
-// Existing reports whether the sidecar only joins a group, and never forms one.
-func (cfg *Serve) Existing() bool { return cfg.ClusterState == "existing" }
+// JoinOnly reports whether the node only joins an existing cluster and never bootstraps one.
+func (cfg *Serve) JoinOnly() bool { return cfg.ClusterState == "existing" }
 
-// Agent reports whether the sidecar is never to be a member.
-func (cfg *Serve) Agent() bool { return cfg.Member == "never" }
+// IsProxy reports whether the node is configured never to become a member.
+func (cfg *Serve) IsProxy() bool { return cfg.Member == "never" }
 
-// AdminSocket is the name, in the data directory, of the socket on which a sidecar takes
-// administrators' calls.
+// AdminSocket is the name of the Unix socket in the data directory on which a node serves admin requests.
 const AdminSocket = "admin.sock"

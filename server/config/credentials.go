@@ -12,9 +12,9 @@ import (
 	"github.com/sidelock/sidelock/internal/reload"
 )
 
-// PeerTrust reads the secret or the certificates of the peer port, and follows their files until
-// ctx ends. It returns nil if peers do not authenticate.
-func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Trust, error) {
+// PeerTrust loads the secret or certificates for the peer port and reloads them on change until ctx is done. It
+// returns nil if peer authentication is disabled.
+func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Manager, error) {
 	switch {
 	case cfg.PeerSecretFile != "":
 		return mtls.FromSecret(ctx, cfg.PeerSecretFile, log)
@@ -31,17 +31,17 @@ func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Trust,
 	return nil, nil
 }
 
-// APIKeys reads the keys that the API accepts, and follows their file until ctx ends. It returns
-// nil if callers need no key.
-func (cfg *Serve) APIKeys(ctx context.Context, log *slog.Logger) (ring *keys.Ring, err error) {
+// APIKeys loads the API keys and reloads them on change until ctx is done. It returns nil if API authentication is
+// disabled.
+func (cfg *Serve) APIKeys(ctx context.Context, log *slog.Logger) (ring *keys.Keyring, err error) {
 	file := cfg.APIAccessFile
 	if file == "" {
 		return nil, nil
 	}
-	ring = &keys.Ring{Changed: func(ended, added []string) {
-		log.Info("API keys changed", "ended", ended, "new", added)
+	ring = &keys.Keyring{OnChange: func(removed, added []string) {
+		log.Info("API keys changed", "ended", removed, "new", added)
 		if cfg.Audit != nil {
-			cfg.Audit.Info("keys_changed", "ended", ended, "new", added)
+			cfg.Audit.Info("keys_changed", "ended", removed, "new", added)
 		}
 	}}
 	load := func() error {
@@ -52,18 +52,18 @@ func (cfg *Serve) APIKeys(ctx context.Context, log *slog.Logger) (ring *keys.Rin
 		return ring.Load(content)
 	}
 	remind := func() {
-		if soon := ring.ExpireSoon(time.Now()); soon != "" {
+		if soon := ring.ExpiryWarning(time.Now()); soon != "" {
 			log.Warn(soon)
 		}
 	}
-	if err := follow(ctx, log, load, remind, file); err != nil {
+	if err := watchFiles(ctx, log, load, remind, file); err != nil {
 		return nil, fmt.Errorf("--api-access-file %s: %w", file, err)
 	}
 	return ring, nil
 }
 
-// APICertificate reads the certificate of the API, and follows its files until ctx ends. It returns
-// nil if the API does not use TLS.
+// APICertificate loads the API's certificate and reloads it on change until ctx is done. It returns nil if the API
+// does not use TLS.
 func (cfg *Serve) APICertificate(ctx context.Context, log *slog.Logger) (cert *httpapi.Certificate, err error) {
 	if cfg.APITLSCert == "" {
 		return nil, nil
@@ -81,40 +81,40 @@ func (cfg *Serve) APICertificate(ctx context.Context, log *slog.Logger) (cert *h
 		return cert.Load(chain, key)
 	}
 	remind := func() { mtls.WarnExpiring(log, time.Now(), cfg.APIExpiry(cert)) }
-	if err := follow(ctx, log, load, remind, cfg.APITLSCert, cfg.APITLSKey); err != nil {
+	if err := watchFiles(ctx, log, load, remind, cfg.APITLSCert, cfg.APITLSKey); err != nil {
 		return nil, fmt.Errorf("--api-tls-cert %s and --api-tls-key %s: %w", cfg.APITLSCert, cfg.APITLSKey, err)
 	}
 	return cert, nil
 }
 
-// APIExpiry returns when the certificate of the API expires; nil without a certificate.
+// APIExpiry returns the expiry of the API's certificate, or nil if there is none.
 func (cfg *Serve) APIExpiry(cert *httpapi.Certificate) []mtls.Expiry {
 	if cert == nil {
 		return nil
 	}
-	return []mtls.Expiry{{Use: "api", File: cfg.APITLSCert, NotAfter: cert.NotAfter(), Life: cert.Lifetime()}}
+	return []mtls.Expiry{{Use: "api", File: cfg.APITLSCert, NotAfter: cert.NotAfter(), Lifetime: cert.Lifetime()}}
 }
 
-// follow calls load now, and again whenever a file changes. If a later load fails, the earlier
-// content stays in effect. follow calls remind after each load and once a day.
-func follow(ctx context.Context, log *slog.Logger, load func() error, remind func(), files ...string) error {
+// watchFiles calls load immediately and again whenever one of the files changes. If a reload fails, the previous
+// content stays in effect. It calls remind after each load and once a day.
+func watchFiles(ctx context.Context, log *slog.Logger, load func() error, remind func(), files ...string) error {
 	first := true
-	_, err := reload.Follow(ctx, 0, files, func() error {
+	_, err := reload.Watch(ctx, 0, files, func() error {
 		err := load()
 		if err == nil && !first {
 			log.Info("a file of the API was read again and is in force", "file", files[0])
 		}
 		first = false
 		return err
-	}, func(fault error) {
-		if fault != nil {
+	}, func(loadErr error) {
+		if loadErr != nil {
 			log.Error(
 				"a file of the API cannot be used: what was in it before stays in force, and this node could not start again",
-				"file", files[0], "err", fault)
+				"file", files[0], "err", loadErr)
 		}
 		remind()
 	})
-	for _, file := range mtls.ReadableByAll(files[len(files)-1]) { // the last one is secret
+	for _, file := range mtls.WorldReadable(files[len(files)-1]) { // the last file holds the secret
 		log.Warn("every user may read this file: run chmod 600", "file", file)
 	}
 	return err

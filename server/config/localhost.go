@@ -5,18 +5,18 @@ import (
 	"slices"
 )
 
-// Covers reports whether a listener at a also takes the connections to b.
+// Covers reports whether a listener bound to a also accepts connections to b.
 func Covers(a, b netip.Addr) bool {
 	if a.IsUnspecified() {
-		return a.Is6() || b.Is4() // [::] takes IPv4 too, 0.0.0.0 no IPv6
+		return a.Is6() || b.Is4() // [::] accepts IPv4 too, but 0.0.0.0 does not accept IPv6
 	}
 	return a == b
 }
 
-// OtherLoopback returns the addresses that complete `localhost` for listeners at addrs. Clients try
-// 127.0.0.1 and ::1 in any order. If listeners take only one of them, another program could listen on
-// the other one, and get API keys and lease IDs.
-func OtherLoopback(addrs []netip.AddrPort) (missing []netip.AddrPort) {
+// MissingLoopbacks returns the additional addresses that listeners on addrs need in order to cover `localhost`
+// completely. Clients try 127.0.0.1 and ::1 in any order. If only one of them is bound, another program could listen
+// on the other and capture API keys and lease IDs.
+func MissingLoopbacks(addrs []netip.AddrPort) (missing []netip.AddrPort) {
 	v4, v6 := netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()
 	for _, a := range addrs {
 		served := func(loopback netip.Addr) bool {

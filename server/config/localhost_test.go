@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOtherLoopback_OneIsServed_ReturnsOther(t *testing.T) {
+func TestMissingLoopbacks_OneIsBound_ReturnsOther(t *testing.T) {
 	for addrs, want := range map[string]string{
 		"127.0.0.1:1":                     "[[::1]:1]",
 		"[::1]:1":                         "[127.0.0.1:1]",
@@ -22,7 +22,7 @@ func TestOtherLoopback_OneIsServed_ReturnsOther(t *testing.T) {
 		for word := range strings.FieldsSeq(addrs) {
 			list = append(list, netip.MustParseAddrPort(word))
 		}
-		if got := fmt.Sprint(OtherLoopback(list)); got != want {
+		if got := fmt.Sprint(MissingLoopbacks(list)); got != want {
 			t.Errorf("%s: %s, want %s", addrs, got, want)
 		}
 	}

@@ -1,5 +1,5 @@
-// Package fdlimit divides the files that a sidecar may have open among its callers. It is not for
-// other modules: any release may change it.
+// Package fdlimit divides the process's file descriptor limit among the kinds of connections that a node accepts. It
+// is not intended for use by other modules, and any release may change it.
 package fdlimit
 
 import (
@@ -7,31 +7,30 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// Own is how many files a sidecar keeps for its data, its log, its listeners and its connections to
+// Reserved is the number of file descriptors that a node sets aside for its data, log, listeners and connections to
 // peers.
-const Own = 128
+const Reserved = 128
 
-// Least is the smallest limit with which a sidecar is of use.
-const Least = 256
+// MinLimit is the smallest file descriptor limit with which a node is usable.
+const MinLimit = 256
 
-// Enough is a limit on open files that leaves room for all connections that the sidecar's own
-// limits allow.
-const Enough = Own + 4*peer.DefaultMaxConns
+// RecommendedLimit is a file descriptor limit large enough for all connections that the node's own limits allow.
+const RecommendedLimit = Reserved + 4*peer.DefaultMaxConns
 
-// Shares are the numbers of connections that a sidecar accepts.
-type Shares struct {
-	Clients int // at the API
-	Ops     int // at --ops-addr
+// Budget holds the maximum number of connections of each kind that a node accepts.
+type Budget struct {
+	Clients int // API connections
+	Ops     int // connections to --ops-addr
 	Peers   int
 }
 
-// Divide returns the shares under a limit on open files. 0 stands for no limit.
-func Divide(limit int) Shares {
+// Allocate returns the connection budget for a file descriptor limit. A limit of 0 means unlimited.
+func Allocate(limit int) Budget {
 	if limit == 0 {
-		limit = Enough
+		limit = RecommendedLimit
 	}
-	rest := max(limit-Own, limit/2)
-	s := Shares{Ops: min(httpapi.MaxOpsConnections, rest/8), Peers: min(peer.DefaultMaxConns, rest/4)}
+	rest := max(limit-Reserved, limit/2)
+	s := Budget{Ops: min(httpapi.MaxOpsConnections, rest/8), Peers: min(peer.DefaultMaxConns, rest/4)}
 	s.Clients = min(httpapi.MaxConnections, rest-s.Ops-s.Peers)
 	return s
 }

@@ -2,5 +2,5 @@
 
 package fdlimit
 
-// Limit returns 0: this system has no limit on open files to ask for.
+// Limit returns 0, because this platform has no file descriptor limit to query.
 func Limit() int { return 0 }

@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Limit returns how many files this process may have open, or 0 if that is not limited. Go has
-// raised the soft limit to the hard one.
+// Limit returns the file descriptor limit of this process, or 0 if it is unlimited. The Go runtime has already raised
+// the soft limit to the hard limit.
 func Limit() int {
 	var l syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) != nil || uint64(l.Cur) > math.MaxInt32 {

@@ -7,31 +7,32 @@ import (
 	"testing"
 )
 
-// FreeAddresses returns count free addresses on loopback. They must be known before the processes
-// start, and stay a process's own while it is dead. The kernel therefore chooses the port, and the
-// listener is closed again. Each address has its own IP address in 127.0.0.0/8. Outgoing
-// connections never use these as their source, so nobody takes the port meanwhile. Where only
-// 127.0.0.1 exists, they may; the start of a process then fails and says so.
+// FreeAddresses returns count free loopback addresses.
+//
+// An address must be known before its process starts and must stay free while the process is down. FreeAddresses lets
+// the kernel choose the port, closes the listener, and gives each address its own IP in 127.0.0.0/8. Outgoing
+// connections never use these IPs as their source, so they cannot take the port in the meantime. On systems that have
+// only 127.0.0.1 they can, in which case the process fails to start and reports the conflict.
 func FreeAddresses(t testing.TB, count int) []string {
 	t.Helper()
-	net8 := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))
+	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))
 	host := 1 + rand.IntN(200-count)
-	all := make([]string, count)
+	addrs := make([]string, count)
 	listeners := make([]net.Listener, count)
-	for i := range all {
-		l, err := net.Listen("tcp", fmt.Sprintf("%s%d:0", net8, host+i))
+	for i := range addrs {
+		l, err := net.Listen("tcp", fmt.Sprintf("%s%d:0", subnet, host+i))
 		if err != nil {
 			l, err = net.Listen("tcp", "127.0.0.1:0")
 		}
 		if err != nil {
 			t.Fatalf("no free port on loopback: %v", err)
 		}
-		listeners[i], all[i] = l, l.Addr().String()
+		listeners[i], addrs[i] = l, l.Addr().String()
 	}
 	for _, l := range listeners {
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return all
+	return addrs
 }

@@ -12,10 +12,10 @@ import (
 // Admin sends a request to the node's admin socket.
 func (n *Node) Admin(method, path string, pairs ...string) Answer {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), askWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	a := Answer{what: fmt.Sprintf("%s %s %v via %s's admin.sock", method, path, pairs, n.Name)}
-	req, err := request(ctx, method, "http://localhost", path, pairs)
+	a := Answer{request: fmt.Sprintf("%s %s %v via %s's admin.sock", method, path, pairs, n.Name)}
+	req, err := newRequest(ctx, method, "http://localhost", path, pairs)
 	if err != nil {
 		a.Err = err
 		return a
@@ -25,27 +25,26 @@ func (n *Node) Admin(method, path string, pairs ...string) Answer {
 		var d net.Dialer
 		return d.DialContext(ctx, "unix", filepath.Join(n.Dir, "admin.sock"))
 	}}
-	a.do(&http.Client{Transport: checkedBy(n.t, socket)}, req)
+	a.do(&http.Client{Transport: newValidatingTransport(n.t, socket)}, req)
 	return a
 }
 
-// At returns a copy of the node that uses another address of its API. Use the copy for requests
-// only.
+// At returns a copy of the node that sends API requests to addr. Use the copy only for requests.
 func (n *Node) At(addr string) *Node {
-	return &Node{Name: n.Name, API: addr, Dir: n.Dir, t: n.t, log: n.log, streamWithin: n.streamWithin}
+	return &Node{Name: n.Name, API: addr, Dir: n.Dir, t: n.t, log: n.log, streamTimeout: n.streamTimeout}
 }
 
-// Impatient returns a copy of the node whose clients give up a stream that has not begun within a
-// time. Use the copy for requests only.
+// Impatient returns a copy of the node that waits at most the given time for a stream's response headers. Use the
+// copy only for requests.
 func (n *Node) Impatient(within time.Duration) *Node {
 	other := n.At(n.API)
-	other.streamWithin = within
+	other.streamTimeout = within
 	return other
 }
 
-func (n *Node) patience() time.Duration {
-	if n.streamWithin > 0 {
-		return n.streamWithin
+func (n *Node) openTimeout() time.Duration {
+	if n.streamTimeout > 0 {
+		return n.streamTimeout
 	}
-	return askWithin
+	return requestTimeout
 }

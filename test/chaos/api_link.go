@@ -2,14 +2,13 @@ package chaos
 
 import "net"
 
-// APILink is a proxy in front of the API of one node. It can hold back all bytes, as a network that
-// loses packets does.
+// APILink is a proxy in front of one node's API. It can stall all traffic to simulate packet loss.
 type APILink struct {
 	Addr string
 	gate *gate
 }
 
-// LinkAPI starts a proxy for the node's API. The proxy ends with the test.
+// LinkAPI starts a proxy for the node's API. The proxy is closed when the test finishes.
 func (n *Node) LinkAPI() *APILink {
 	n.t.Helper()
 	g := newGate()
@@ -17,12 +16,12 @@ func (n *Node) LinkAPI() *APILink {
 	return &APILink{Addr: p.address, gate: g}
 }
 
-// Cut holds back every byte, in both directions. Connections stay open.
+// Cut stalls traffic in both directions. Connections stay open.
 func (l *APILink) Cut() { l.gate.set(func(g *gate) { g.cut = true }) }
 
-// CutAnswers holds back every byte to the clients. Their requests arrive.
-func (l *APILink) CutAnswers() { l.gate.set(func(g *gate) { g.cut, g.answers = true, true }) }
+// CutAnswers stalls responses to the clients. Their requests are still delivered.
+func (l *APILink) CutAnswers() { l.gate.set(func(g *gate) { g.cut, g.responsesOnly = true, true }) }
 
-// Heal undoes both. The bytes that were held back arrive, and then the ends of connections that were
-// closed meanwhile.
-func (l *APILink) Heal() { l.gate.set(func(g *gate) { g.cut, g.answers = false, false }) }
+// Heal undoes Cut and CutAnswers. The stalled bytes are delivered, followed by the EOF of any connection that was
+// closed in the meantime.
+func (l *APILink) Heal() { l.gate.set(func(g *gate) { g.cut, g.responsesOnly = false, false }) }

@@ -17,16 +17,15 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// application is what holds locks in real life: processes, started by a shell, that print what a
-// stream says.
+// application is a lock holder that runs as real processes. It is started by a shell and prints the frames of its
+// stream.
 type application struct {
 	t     *testing.T
 	cmd   *exec.Cmd
 	lines chan chaos.Frame
 }
 
-// startApplication runs a shell command, all of whose processes are a group of their own. It prints
-// one frame a line.
+// startApplication runs a shell command in its own process group. The command must print one frame per line.
 func startApplication(t *testing.T, command string) *application {
 	t.Helper()
 	a := &application{t: t, cmd: exec.Command("sh", "-c", command), lines: make(chan chaos.Frame, 1000)}
@@ -63,7 +62,7 @@ func (a *application) read(out io.Reader) {
 	}
 }
 
-// signal reaches every process of the application. That they have ended is no error.
+// signal sends s to every process of the application. It is not an error if they have already exited.
 func (a *application) signal(s syscall.Signal) { _ = syscall.Kill(-a.cmd.Process.Pid, s) }
 
 func (a *application) await(event string) chaos.Frame {
@@ -83,8 +82,8 @@ func (a *application) await(event string) chaos.Frame {
 	}
 }
 
-// curl is the command that holds a name through a node.
-func curl(n *chaos.Node, path string, pairs ...string) string {
+// curlHoldCommand returns a curl command line that holds a resource through n.
+func curlHoldCommand(n *chaos.Node, path string, pairs ...string) string {
 	words := []string{"curl", "-sN", "-X", "POST"}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		words = append(words, "-d", pairs[i]+"="+pairs[i+1])
@@ -92,23 +91,23 @@ func curl(n *chaos.Node, path string, pairs ...string) string {
 	return strings.Join(append(words, "http://"+n.API+path+"/hold"), " ")
 }
 
-// wantSoon checks that something came of something else at once. Where the Raft leader changed in
-// between, there is no saying.
-func wantSoon(t *testing.T, g *chaos.Group, term uint64, from, at time.Time, what string) {
+// wantPrompt checks that at most one second passed between from and at. If the Raft term has changed, a longer delay
+// is only logged.
+func wantPrompt(t *testing.T, g *chaos.Group, term uint64, from, at time.Time, what string) {
 	t.Helper()
 	const soon = time.Second
 	took := at.Sub(from)
 	switch {
 	case took <= soon:
-	case groupTerm(g) == term:
+	case highestTerm(g) == term:
 		t.Errorf("%s took %s, more than %s", what, took, soon)
 	default:
 		t.Logf("%s took %s, with a change of Raft leader in between", what, took)
 	}
 }
 
-// groupTerm is the highest term that a running node knows of.
-func groupTerm(g *chaos.Group) (highest uint64) {
+// highestTerm returns the highest Raft term reported by any running node.
+func highestTerm(g *chaos.Group) (highest uint64) {
 	for _, n := range g.Nodes {
 		if n.Answers() {
 			highest = max(highest, n.Get("/v1/cluster").Body.Term)
@@ -117,9 +116,9 @@ func groupTerm(g *chaos.Group) (highest uint64) {
 	return highest
 }
 
-// TestKilledHoldersLockGoesToTheNextWaiterAtOnce kills real processes that hold with a TTL of a
-// minute. Who waits in line, at another sidecar, holds within a second.
-func TestKilledHoldersLockGoesToTheNextWaiterAtOnce(t *testing.T) {
+// TestHold_HolderKilled_GrantsNextWaiterImmediately kills real processes that hold a lock with a one-minute TTL. The
+// next waiter, on another sidecar, must be granted the lock within a second.
+func TestHold_HolderKilled_GrantsNextWaiterImmediately(t *testing.T) {
 	testenv.Require(t, "curl")
 	t.Parallel()
 	g := chaos.Start(t, 3)
@@ -127,9 +126,9 @@ func TestKilledHoldersLockGoesToTheNextWaiterAtOnce(t *testing.T) {
 	for i, n := range g.Nodes {
 		other, third := g.Nodes[(i+1)%3], g.Nodes[(i+2)%3]
 		for _, how := range []struct{ what, command string }{
-			{"curl", "exec " + curl(n, path, "ttl", "60s", "owner", "curl")},
-			// All that belongs to a script dies with it, as in a container.
-			{"a script fed by curl", curl(n, path, "ttl", "60s", "owner", "script") + " | while read -r line; do echo \"$line\"; done"},
+			{"curl", "exec " + curlHoldCommand(n, path, "ttl", "60s", "owner", "curl")},
+			// All of the script's processes die together, as in a container.
+			{"a script fed by curl", curlHoldCommand(n, path, "ttl", "60s", "owner", "script") + " | while read -r line; do echo \"$line\"; done"},
 		} {
 			app := startApplication(t, how.command)
 			held := app.await("held")
@@ -139,16 +138,16 @@ func TestKilledHoldersLockGoesToTheNextWaiterAtOnce(t *testing.T) {
 			go func() { plain <- third.Post(path, "ttl", "60s", "owner", "last", "wait", "50s") }()
 			awaitQueue(t, n, "job", "next", "last")
 
-			term, killed := groupTerm(g), time.Now()
+			term, killed := highestTerm(g), time.Now()
 			app.signal(syscall.SIGKILL)
 			next := waiting.Await(20*time.Second, "held")
-			wantSoon(t, g, term, killed, next.At, "the next waiter's grant after "+how.what+" was killed")
-			term, closed := groupTerm(g), time.Now()
+			wantPrompt(t, g, term, killed, next.At, "the next waiter's grant after "+how.what+" was killed")
+			term, closed := highestTerm(g), time.Now()
 			waiting.Close()
 			last := <-plain
 			last.Want(t, 201)
-			wantSoon(t, g, term, closed, last.Got, "a waiting request's grant after a stream was closed")
-			wantRising(t, held.Token, next.Token, last.Body.Token)
+			wantPrompt(t, g, term, closed, last.Got, "a waiting request's grant after a stream was closed")
+			wantIncreasing(t, held.Token, next.Token, last.Body.Token)
 			n.Delete(path, "lease", last.Body.Lease).Want(t, 200)
 		}
 	}
@@ -164,39 +163,39 @@ func TestKilledHoldersLockGoesToTheNextWaiterAtOnce(t *testing.T) {
 	}
 }
 
-// TestScriptThatDiesAloneLosesItsHoldAtTheNextFrame kills the reader of what curl prints, and not
-// curl: that ends when it has something to print.
-func TestScriptThatDiesAloneLosesItsHoldAtTheNextFrame(t *testing.T) {
+// TestHold_ReaderScriptKilled_ReleasesAtNextFrame kills the script that reads curl's output, but not curl, which
+// exits the next time it has a frame to print.
+func TestHold_ReaderScriptKilled_ReleasesAtNextFrame(t *testing.T) {
 	testenv.Require(t, "curl")
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	const ttl, every = 9 * time.Second, 3 * time.Second // the longest silence is a third of the TTL
+	const ttl, every = 9 * time.Second, 3 * time.Second // frames are at most a third of the TTL apart
 	path := "/v1/locks/job"
-	// The script tells its own process ID in place of an owner.
-	app := startApplication(t, curl(g.Nodes[0], path, "ttl", ttl.String(), "owner", "script")+
+	// The script reports its process ID in the position field of a fake frame.
+	app := startApplication(t, curlHoldCommand(g.Nodes[0], path, "ttl", ttl.String(), "owner", "script")+
 		" | sh -c 'read -r line; echo \"$line\"; echo \"{\\\"event\\\":\\\"pid\\\",\\\"position\\\":$$}\"; while read -r line; do echo \"$line\"; done'")
 	app.await("held")
 	script := app.await("pid").Position
 	waiting := g.Nodes[1].Hold(path, "ttl", "60s").Begun(t)
 	waiting.Await(10*time.Second, "queued")
 	app.await("alive")
-	term, killed := groupTerm(g), time.Now()
+	term, killed := highestTerm(g), time.Now()
 	if err := syscall.Kill(script, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	next := waiting.Await(ttl*3, "held")
-	wantSoon(t, g, term, killed.Add(every), next.At, "the grant after the frame that a dead script did not read")
+	wantPrompt(t, g, term, killed.Add(every), next.At, "the grant after the frame that a dead script did not read")
 }
 
-// TestStoppedApplicationKeepsItsHold stops a process that holds, for several times the TTL: it is
-// not dead.
-func TestStoppedApplicationKeepsItsHold(t *testing.T) {
+// TestHold_ApplicationPaused_KeepsLock suspends a holder for several TTLs. A suspended process is not dead, so it
+// must keep the lock.
+func TestHold_ApplicationPaused_KeepsLock(t *testing.T) {
 	testenv.Require(t, "curl")
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	const ttl = time.Second
 	n, other := g.Nodes[0], g.Nodes[1]
-	app := startApplication(t, "exec "+curl(n, "/v1/locks/job", "ttl", ttl.String(), "owner", "curl"))
+	app := startApplication(t, "exec "+curlHoldCommand(n, "/v1/locks/job", "ttl", ttl.String(), "owner", "curl"))
 	held := app.await("held")
 	waiting := other.Hold("/v1/locks/job", "ttl", "60s").Begun(t)
 	app.signal(syscall.SIGSTOP)
@@ -212,9 +211,9 @@ func TestStoppedApplicationKeepsItsHold(t *testing.T) {
 	for f := app.await("alive"); f.At.Before(woke.Add(ttl)); f = app.await("alive") {
 	}
 	wantHolder(t, n, "job", "curl", held.Token)
-	// And it is let go like any other.
+	// Killing the suspended holder releases the lock as usual.
 	app.signal(syscall.SIGSTOP)
-	term, killed := groupTerm(g), time.Now()
+	term, killed := highestTerm(g), time.Now()
 	app.signal(syscall.SIGKILL)
-	wantSoon(t, g, term, killed, waiting.Await(10*time.Second, "held").At, "the grant after a stopped holder was killed")
+	wantPrompt(t, g, term, killed, waiting.Await(10*time.Second, "held").At, "the grant after a stopped holder was killed")
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// asKey sends a request with an API key, and returns the answer.
-func asKey(t *testing.T, n *chaos.Node, key, method, target, body string) string {
+// requestWithKey sends a request with an API key and returns the response body.
+func requestWithKey(t *testing.T, n *chaos.Node, key, method, target, body string) string {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+n.API+target, strings.NewReader(body))
 	if err != nil {
@@ -31,15 +31,16 @@ func asKey(t *testing.T, n *chaos.Node, key, method, target, body string) string
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(resp.Body)
+	respBody, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return string(answer)
+	return string(respBody)
 }
 
-// TestAuditLog_EachWayToALock_NamesCaller: whatever the client says of itself.
-func TestAuditLog_EachWayToALock_NamesCaller(t *testing.T) {
+// TestAuditLog_EveryAPI_IdentifiesCaller checks that the audit log identifies the caller regardless of the owner that
+// the client reports.
+func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 	t.Parallel()
 	dir := chaos.ShortDir(t)
 	keys, file := filepath.Join(dir, "keys"), filepath.Join(dir, "audit")
@@ -52,11 +53,11 @@ func TestAuditLog_EachWayToALock_NamesCaller(t *testing.T) {
 	n := chaos.Plan(t, 1, "--api-access-file", keys, "--audit-log", file).Nodes[0]
 	n.Start()
 	n.AwaitReady()
-	// wantLines waits for lines with each of these patterns, in their order.
+	// wantLines waits for lines that match the patterns, in order.
 	wantLines := func(file string, lines ...string) {
 		t.Helper()
 		pattern := regexp.MustCompile("(?s)" + strings.Join(lines, ".*\n.*"))
-		chaos.Until(t, reloadedWithin, "lines in the audit log", func() error {
+		chaos.Until(t, reloadTimeout, "lines in the audit log", func() error {
 			if log, err := os.ReadFile(file); err != nil || !pattern.Match(log) {
 				return fmt.Errorf("%v; no %q in\n%s", err, lines, log)
 			}
@@ -79,28 +80,28 @@ func TestAuditLog_EachWayToALock_NamesCaller(t *testing.T) {
 	by := `"node":"n1","key":"intern","from":"127.0.0.1",`
 	wantLines(file, `"granted",`+by+`"lock":"job.go","owner":"payroll","token":\d+}`, `"released",`+by+`"lock":"job.go"`)
 
-	asKey(t, n, oldKey, "POST", "/v1/locks?names=job.a,job.b&ttl=1m", "")
+	requestWithKey(t, n, oldKey, "POST", "/v1/locks?names=job.a,job.b&ttl=1m", "")
 	var session struct{ ID string }
-	if err := json.Unmarshal([]byte(asKey(t, n, oldKey, "PUT", "/v1/session/create", `{"TTL":"15s"}`)), &session); err != nil {
+	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "PUT", "/v1/session/create", `{"TTL":"15s"}`)), &session); err != nil {
 		t.Fatal(err)
 	}
-	asKey(t, n, oldKey, "PUT", "/v1/kv/job/consul?acquire="+session.ID, "")
-	asKey(t, n, oldKey, "PUT", "/v1/session/destroy/"+session.ID, "")
+	requestWithKey(t, n, oldKey, "PUT", "/v1/kv/job/consul?acquire="+session.ID, "")
+	requestWithKey(t, n, oldKey, "PUT", "/v1/session/destroy/"+session.ID, "")
 	wantLines(file, `"granted",`+by+`"lock":"job.a,job.b"`, `"granted",`+by+`"lock":"job:consul"`,
 		`"released",`+by+`"lock":"job:consul"`)
 
 	var held struct{ Token uint64 }
-	if err := json.Unmarshal([]byte(asKey(t, n, oldKey, "POST", "/v1/elections/job.x", "")), &held); err != nil {
+	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "POST", "/v1/elections/job.x", "")), &held); err != nil {
 		t.Fatal(err)
 	}
-	force(n, "/v1/elections/job.x", held.Token).Want(t, 200)
-	asKey(t, n, oldKey, "PUT", "/v1/values/job.v?value=text", "")
-	asKey(t, n, oldKey, "DELETE", "/v1/values/job.v", "")
-	asKey(t, n, oldKey, "POST", "/v1/locks/ops", "")
-	asKey(t, n, newKey, "POST", "/v1/locks/job", "")
+	forceRelease(n, "/v1/elections/job.x", held.Token).Want(t, 200)
+	requestWithKey(t, n, oldKey, "PUT", "/v1/values/job.v?value=text", "")
+	requestWithKey(t, n, oldKey, "DELETE", "/v1/values/job.v", "")
+	requestWithKey(t, n, oldKey, "POST", "/v1/locks/ops", "")
+	requestWithKey(t, n, newKey, "POST", "/v1/locks/job", "")
 	wantLines(file, `"granted",`+by+`"election":"job.x"`,
 		fmt.Sprintf(`"forced","node":"n1","uid":%d,"election":"job.x","owner":"n1","token":%d,"why":"%s"}`, os.Getuid(),
-			held.Token, because),
+			held.Token, forceReason),
 		`"value_stored",`+by+`"lock":"job.v"`, `"value_deleted",`+by+`"lock":"job.v"`,
 		`"refused",`+by+`"call":"lock_acquire","name":"ops","code":"forbidden"`, `"refused","node":"n1","from":"127.0.0.1",.*"unauthenticated"`)
 

@@ -13,15 +13,15 @@ import (
 	"testing"
 )
 
-const program = "github.com/sidelock/sidelock"
+const modulePath = "github.com/sidelock/sidelock"
 
-// binary is the path of the program under test, once Around has built it.
-var binary string
+// binaryPath is the path of the program under test. It is set by Around.
+var binaryPath string
 
 // Binary returns the path of the program under test.
 func Binary() string {
 	dependOnSources()
-	return binary
+	return binaryPath
 }
 
 // sourceDirs lists the directories of this module's packages that are linked into the program.
@@ -32,15 +32,14 @@ var sourceDirs []string
 // otherwise report a stale success after a change to the server.
 func dependOnSources() {
 	for _, dir := range sourceDirs {
-		_, _ = os.ReadDir(dir) // the cache records the attempt, whatever its result
+		_, _ = os.ReadDir(dir) // the cache records the call even if it fails
 	}
 }
 
 // Main builds the program, runs the tests of a package and returns the exit code.
 func Main(m *testing.M) int { return Around(m.Run) }
 
-// Around builds the program and then calls run. It is Main for tests that need something before
-// they begin.
+// Around builds the program and then calls run. Use it instead of Main if the tests need additional setup.
 func Around(run func() int) int {
 	dir, err := os.MkdirTemp("", "sidelock-chaos-")
 	if err != nil {
@@ -48,12 +47,12 @@ func Around(run func() int) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	if binary, err = build(dir, program, ""); err != nil {
+	if binaryPath, err = build(dir, modulePath, ""); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	dirs, err := goCommand("list", "-buildvcs=false", "-deps", "-f",
-		"{{if and .Module .Module.Main}}{{.Dir}}{{end}}", program)
+		"{{if and .Module .Module.Main}}{{.Dir}}{{end}}", modulePath)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -63,12 +62,11 @@ func Around(run func() int) int {
 	return run()
 }
 
-// Build builds another release for [Node.Program], and returns its path. version is a tag such as @v1.0.0, or
-// empty for the source that is here. The build tag nextrelease makes a release after it, see
-// lease/nextrelease.go.
+// Build builds another release for [Node.Program] and returns its path. version is a tag such as @v1.0.0, or empty
+// for the working tree. The build tag nextrelease simulates the following release; see lease/nextrelease.go.
 func Build(t testing.TB, version, tags string) string {
 	t.Helper()
-	path, err := build(t.TempDir(), program+version, tags)
+	path, err := build(t.TempDir(), modulePath+version, tags)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,14 +107,14 @@ func init() {
 	os.Exit(0)
 }
 
-// goCommand runs the go command in the program's own module and returns its standard output. The
-// module of the calling test may be another one, which lacks the program's dependencies.
+// goCommand runs the go command in the program's own module and returns its standard output. The calling test may be
+// in another module that does not have the program's dependencies.
 func goCommand(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), buildWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), buildTimeout)
 	defer cancel()
-	module, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", program).Output()
+	module, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", modulePath).Output()
 	if err != nil {
-		return "", fmt.Errorf("find the module %s: %w", program, err)
+		return "", fmt.Errorf("find the module %s: %w", modulePath, err)
 	}
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, "go", args...)
@@ -146,25 +144,25 @@ func buildSetting(key string) string {
 	return ""
 }
 
-// starts takes requests to start a process. Each is answered with the error of the start.
-var starts = make(chan startRequest)
+// startRequests carries requests to startProcesses, which responds to each with the result of cmd.Start.
+var startRequests = make(chan startRequest)
 
 type startRequest struct {
 	cmd  *exec.Cmd
 	done chan<- error
 }
 
-// startProcesses starts every process from one thread, which lives as long as the tests do. Linux
-// kills a child with Pdeathsig (see attributes) when the thread that started it ends.
+// startProcesses starts every process from a single thread that lives as long as the test binary. Linux sends a child
+// its Pdeathsig (see sysProcAttr) when the thread that started it exits.
 func startProcesses() {
 	runtime.LockOSThread()
-	for r := range starts {
+	for r := range startRequests {
 		r.done <- r.cmd.Start()
 	}
 }
 
 func startProcess(cmd *exec.Cmd) error {
 	done := make(chan error, 1)
-	starts <- startRequest{cmd, done}
+	startRequests <- startRequest{cmd, done}
 	return <-done
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// blackhole has the kernel drop all that comes for a connection, before TCP sees it: nothing is
-// acknowledged, as with a machine that has vanished.
+// blackhole makes the kernel drop all incoming packets of a connection before TCP sees them. Nothing is acknowledged,
+// as if the machine had vanished.
 func blackhole(t *testing.T, c net.Conn) {
 	t.Helper()
 	raw, err := c.(*net.TCPConn).SyscallConn()
@@ -36,26 +36,26 @@ func blackhole(t *testing.T, c net.Conn) {
 	}
 }
 
-// awaitAlive reads the answer to a request for a hold, up to its first line "alive". The request was
-// sent at a time.
-func awaitAlive(t *testing.T, c net.Conn, sent time.Time) (heard chaos.Frame) {
+// awaitAlive reads the response to a hold request up to the first "alive" frame and returns that frame. sent is the
+// time at which the request was sent.
+func awaitAlive(t *testing.T, c net.Conn, sent time.Time) (keepalive chaos.Frame) {
 	t.Helper()
 	resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil || resp.StatusCode != 200 {
 		t.Fatal(resp, err)
 	}
-	for lines := bufio.NewScanner(resp.Body); heard.Event != "alive" && lines.Scan(); {
-		heard = chaos.Frame{Sent: sent}
-		if err := json.Unmarshal(lines.Bytes(), &heard); err != nil {
+	for lines := bufio.NewScanner(resp.Body); keepalive.Event != "alive" && lines.Scan(); {
+		keepalive = chaos.Frame{Sent: sent}
+		if err := json.Unmarshal(lines.Bytes(), &keepalive); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return heard
+	return keepalive
 }
 
-// TestVanishedMachineKeepsItsHoldToItsDeadline: a client whose machine does not answer any more may
-// be alive behind a broken network, and act until the last deadline that it heard of.
-func TestVanishedMachineKeepsItsHoldToItsDeadline(t *testing.T) {
+// TestHold_ClientBlackholed_KeepsLockUntilDeadline checks that an unreachable client keeps its lock until the last
+// deadline that it received. It may still be working on the other side of a partition.
+func TestHold_ClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	const ttl = 4 * time.Second
@@ -66,18 +66,18 @@ func TestVanishedMachineKeepsItsHoldToItsDeadline(t *testing.T) {
 	}
 	t.Cleanup(func() { c.Close() })
 	sent := time.Now()
-	post(t, c, "", "/v1/locks/job/hold", "ttl="+ttl.String()+"&owner=vanished")
-	heard := awaitAlive(t, c, sent)
+	writeRawPost(t, c, "", "/v1/locks/job/hold", "ttl="+ttl.String()+"&owner=vanished")
+	keepalive := awaitAlive(t, c, sent)
 	blackhole(t, c)
 	vanished := time.Now()
 	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").Begun(t)
-	next := waiting.Await(httpapi.SilentPeer+ttl+30*time.Second, "held")
-	if early := heard.Deadline().Sub(next.At); early > 0 {
+	next := waiting.Await(httpapi.DeadPeerTimeout+ttl+30*time.Second, "held")
+	if early := keepalive.Deadline().Sub(next.At); early > 0 {
 		t.Errorf("granted to another %s before the last deadline that the vanished client heard of", early)
 	}
-	// The next frame is lost, that is noticed in time, and the TTL begins with the last renewal.
-	if took, most := next.At.Sub(vanished), ttl/3+httpapi.SilentPeer+5*time.Second+ttl+lateBy; took > most {
-		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.SilentPeer, took)
+	// The bound covers the wait for the next frame, the detection of its loss, and a full TTL from the last renewal.
+	if took, most := next.At.Sub(vanished), ttl/3+httpapi.DeadPeerTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
+		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadPeerTimeout, took)
 	}
 	history := other.Get("/v1/locks/job/history").Want(t, 200)
 	if past := history.Body.Notable; len(past) != 1 || past[0].Event != "expired" ||

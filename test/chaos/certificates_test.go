@@ -13,10 +13,10 @@ import (
 	"github.com/sidelock/sidelock/test/support/testca"
 )
 
-// The connections that exist go on, so the group works until the first one breaks.
-func TestStatus_PeerCertificatesHaveEnded_IsNotHealthy(t *testing.T) {
+// Established connections outlive the certificates, so the cluster keeps working until one of them breaks.
+func TestStatus_PeerCertificatesExpired_ReportsUnhealthy(t *testing.T) {
 	t.Parallel()
-	f := files{t, t.TempDir()}
+	f := credentialFiles{t, t.TempDir()}
 	own := f.certificate(testca.New(t), "own", "prod", testca.Until(time.Now().Add(15*time.Second)))
 	g := chaos.Plan(t, 3, own...)
 	for _, n := range g.Nodes {

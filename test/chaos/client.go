@@ -16,19 +16,19 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// Answer is the answer to one request, or its error.
+// Answer is the response to one request, or the error that prevented a response.
 type Answer struct {
-	Status int // 0: no answer, see Err
+	Status int // 0 if there was no response; see Err
 	Header http.Header
 	Body   Body
 	Raw    string
 	Err    error
 
-	Sent, Got time.Time // of this machine's monotonic clock
-	what      string    // the request, for people
+	Sent, Got time.Time // local monotonic times
+	request   string    // human-readable description of the request
 }
 
-// Body has the fields that tests look at, from all kinds of answers.
+// Body is the union of the response fields that tests inspect.
 type Body struct {
 	Name, State, Lease, Owner, Value, Code, Reason, Title string
 
@@ -67,12 +67,12 @@ func (a Answer) Index() uint64 {
 
 func (a Answer) String() string {
 	if a.Err != nil {
-		return fmt.Sprintf("%s: %v", a.what, a.Err)
+		return fmt.Sprintf("%s: %v", a.request, a.Err)
 	}
-	return fmt.Sprintf("%s: %d %s", a.what, a.Status, strings.TrimSpace(a.Raw))
+	return fmt.Sprintf("%s: %d %s", a.request, a.Status, strings.TrimSpace(a.Raw))
 }
 
-func (a Answer) problem() error {
+func (a Answer) statusError() error {
 	if a.Status == http.StatusOK {
 		return nil
 	}
@@ -81,38 +81,38 @@ func (a Answer) problem() error {
 
 // Get, Head, Post, Put and Delete send a request to the node. pairs are the names and values of
 // parameters. Get and Head send them in the query string, the others in a form.
-func (n *Node) Get(path string, pairs ...string) Answer    { return n.ask("GET", path, pairs) }
-func (n *Node) Head(path string, pairs ...string) Answer   { return n.ask("HEAD", path, pairs) }
-func (n *Node) Post(path string, pairs ...string) Answer   { return n.ask("POST", path, pairs) }
-func (n *Node) Put(path string, pairs ...string) Answer    { return n.ask("PUT", path, pairs) }
-func (n *Node) Delete(path string, pairs ...string) Answer { return n.ask("DELETE", path, pairs) }
+func (n *Node) Get(path string, pairs ...string) Answer    { return n.doRequest("GET", path, pairs) }
+func (n *Node) Head(path string, pairs ...string) Answer   { return n.doRequest("HEAD", path, pairs) }
+func (n *Node) Post(path string, pairs ...string) Answer   { return n.doRequest("POST", path, pairs) }
+func (n *Node) Put(path string, pairs ...string) Answer    { return n.doRequest("PUT", path, pairs) }
+func (n *Node) Delete(path string, pairs ...string) Answer { return n.doRequest("DELETE", path, pairs) }
 
-func (n *Node) ask(method, path string, pairs []string) Answer {
-	ctx, cancel := context.WithTimeout(context.Background(), askWithin)
+func (n *Node) doRequest(method, path string, pairs []string) Answer {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	return n.Ask(ctx, method, path, pairs...)
 }
 
 func (n *Node) probe(path string) Answer {
-	ctx, cancel := context.WithTimeout(context.Background(), probeWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	return n.Ask(ctx, "GET", path)
 }
 
-// Ask sends one request and waits for the whole answer. For streams use Hold, Events or Open.
+// Ask sends one request and reads the entire response. For streams, use Hold, Events or Open.
 func (n *Node) Ask(ctx context.Context, method, path string, pairs ...string) Answer {
-	a := Answer{what: fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)}
-	req, err := request(ctx, method, "http://"+n.API, path, pairs)
+	a := Answer{request: fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)}
+	req, err := newRequest(ctx, method, "http://"+n.API, path, pairs)
 	if err != nil {
 		a.Err = err
 		return a
 	}
-	a.do(checkedClient(n.t), req)
+	a.do(newValidatingClient(n.t), req)
 	return a
 }
 
-// request returns a request with its parameters in the query string (GET, HEAD) or in a form.
-func request(ctx context.Context, method, base, path string, pairs []string) (*http.Request, error) {
+// newRequest returns a request that carries its parameters in the query string (GET, HEAD) or in a form.
+func newRequest(ctx context.Context, method, base, path string, pairs []string) (*http.Request, error) {
 	form := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		form.Add(pairs[i], pairs[i+1])
@@ -136,13 +136,13 @@ func (a *Answer) do(client *http.Client, req *http.Request) {
 		a.Err = err
 		return
 	}
-	a.take(resp)
+	a.readResponse(resp)
 }
 
-// take reads a whole answer.
-func (a *Answer) take(resp *http.Response) {
+// readResponse reads the entire response into a.
+func (a *Answer) readResponse(resp *http.Response) {
 	defer resp.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		a.Err = err
 		return
@@ -153,17 +153,17 @@ func (a *Answer) take(resp *http.Response) {
 	}
 }
 
-// AskOnceSent sends a request and returns when it is written. The answer arrives on the channel. A
-// request can thus wait in the sockets of a paused process.
+// AskOnceSent sends a request, returns as soon as it has been written, and delivers the response on the returned
+// channel. Tests use it to leave a request in the socket buffer of a paused process.
 func (n *Node) AskOnceSent(method, path string, pairs ...string) <-chan Answer {
 	n.t.Helper()
 	return n.AskUntil(context.Background(), method, path, pairs...)
 }
 
-// AskUntil is AskOnceSent for a client that disconnects when ctx ends.
+// AskUntil is like AskOnceSent, but the client disconnects when ctx is done.
 func (n *Node) AskUntil(ctx context.Context, method, path string, pairs ...string) <-chan Answer {
 	n.t.Helper()
-	answer, sent := make(chan Answer, 1), make(chan struct{}, 1)
+	result, sent := make(chan Answer, 1), make(chan struct{}, 1)
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		WroteRequest: func(httptrace.WroteRequestInfo) {
 			select {
@@ -173,19 +173,19 @@ func (n *Node) AskUntil(ctx context.Context, method, path string, pairs ...strin
 		},
 	})
 	go func() {
-		traced, cancel := context.WithTimeout(traced, askWithin)
+		traced, cancel := context.WithTimeout(traced, requestTimeout)
 		defer cancel()
-		answer <- n.Ask(traced, method, path, pairs...)
+		result <- n.Ask(traced, method, path, pairs...)
 	}()
 	select {
 	case <-sent:
-	case <-time.After(askWithin):
+	case <-time.After(requestTimeout):
 		n.t.Fatalf("%s %s could not be sent to %s", method, path, n.Name)
 	}
-	return answer
+	return result
 }
 
-// Want fails the test unless the answer has the status and, if one is given, the problem's code.
+// Want fails the test unless the response has the given status and, if one is given, error code.
 func (a Answer) Want(n interface {
 	Helper()
 	Fatalf(string, ...any)

@@ -10,17 +10,17 @@ import (
 	"slices"
 )
 
-// Ran is the result of a command.
+// Ran holds the exit code and output of a finished command.
 type Ran struct {
 	Code           int
 	Stdout, Stderr string
 }
 
-// Command runs a command of the program under test with the settings of the node. It is for
-// commands that take the flags of `serve`. The node may be running or not.
+// Command runs a subcommand of the program under test with the node's flags. It is meant for subcommands that accept
+// the flags of `serve`. The node need not be running.
 func (n *Node) Command(name string, more ...string) Ran {
 	n.t.Helper()
-	return n.run(slices.Concat([]string{name}, n.place()[1:], n.args, more))
+	return n.run(slices.Concat([]string{name}, n.serveArgs()[1:], n.args, more))
 }
 
 // Run runs the program under test with these arguments only.
@@ -31,24 +31,25 @@ func (n *Node) Run(args ...string) Ran {
 
 func (n *Node) run(args []string) Ran {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), formWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), bootstrapTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, n.program(), args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(n.log)}
-	cmd.SysProcAttr = attributes()
+	cmd.SysProcAttr = sysProcAttr()
 	err := startProcess(cmd)
 	if err == nil {
 		err = cmd.Wait()
 	}
-	if _, ended := errors.AsType[*exec.ExitError](err); err != nil && !ended {
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
 		n.t.Fatalf("run %v: %v", args, err)
 	}
 	return Ran{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// Beside runs another program until the test ends, and returns the file with its output.
+// Beside runs another program in the background until the test finishes. It returns the path of the file that
+// receives the program's output.
 func (g *Group) Beside(path string, args ...string) (log string) {
 	g.t.Helper()
 	log = filepath.Join(g.root, filepath.Base(path)+".log")
@@ -57,7 +58,7 @@ func (g *Group) Beside(path string, args ...string) (log string) {
 		g.t.Fatalf("start %s: %v", path, err)
 	}
 	g.t.Cleanup(func() {
-		// The process may have ended already, which is no error.
+		// The process may already have exited.
 		_ = p.cmd.Process.Kill()
 		<-p.done
 	})

@@ -21,23 +21,22 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// changes are the system calls that may change a disk.
-const changes = "fdatasync,fsync,write,pwrite64,ftruncate,renameat,renameat2,unlinkat,mkdirat"
+// writeSyscalls lists the system calls that may modify the disk.
+const writeSyscalls = "fdatasync,fsync,write,pwrite64,ftruncate,renameat,renameat2,unlinkat,mkdirat"
 
 var tracedCall = regexp.MustCompile(`^\d+ +(\w+)\(`)
 
-// unforked keeps the other tests from starting programs until its result is called: one that is
-// being started holds, for a moment, whatever files this process has open, and so the lock of a
-// directory.
-func unforked() func() {
+// blockForks prevents other tests from starting processes until the returned function is called. A forked child
+// briefly holds all of this process's open files, including the lock on a data directory.
+func blockForks() func() {
 	syscall.ForkLock.RLock()
 	return syscall.ForkLock.RUnlock
 }
 
-// opens opens a directory as a sidecar does, and closes it.
-func opens(t *testing.T, dir string) error {
+// tryOpenDir opens a data directory as a node does, and closes it again.
+func tryOpenDir(t *testing.T, dir string) error {
 	t.Helper()
-	defer unforked()()
+	defer blockForks()()
 	d, err := store.Open(dir, store.Options{Fatal: func(err error) { t.Error(err) }})
 	if err != nil {
 		return err
@@ -45,14 +44,14 @@ func opens(t *testing.T, dir string) error {
 	return d.Close()
 }
 
-// killedEverywhere runs the program once for each system call that may change a disk, on a copy of
-// the directory each, and kills it before that call. after looks at what is left; it is told how
-// many came before.
-func killedEverywhere(t *testing.T, base string, args func(dir string) []string,
+// forEachCrashPoint runs the program once for each system call that may modify the disk, each time on a fresh copy of
+// base, and kills it just before that call. It calls after with the resulting directory and the number of kills so
+// far, or -1 for the uninterrupted run.
+func forEachCrashPoint(t *testing.T, base string, args func(dir string) []string,
 	after func(t *testing.T, dir string, n int)) {
 	t.Helper()
-	whole := copyOf(t, base)
-	calls, printed := chaos.Traced(t, []string{"trace=" + changes}, args(whole)...)
+	whole := copyDataDir(t, base)
+	calls, printed := chaos.Traced(t, []string{"trace=" + writeSyscalls}, args(whole)...)
 	counts := map[string]int{}
 	for _, line := range calls {
 		if m := tracedCall.FindStringSubmatch(line); m != nil {
@@ -63,11 +62,11 @@ func killedEverywhere(t *testing.T, base string, args func(dir string) []string,
 	kills := 0
 	for name, count := range counts {
 		for k := 1; k <= count; k++ {
-			dir := copyOf(t, base)
-			calls, printed = chaos.Traced(t, []string{"trace=" + changes, fmt.Sprintf("inject=%s:signal=KILL:when=%d", name, k)},
+			dir := copyDataDir(t, base)
+			calls, printed = chaos.Traced(t, []string{"trace=" + writeSyscalls, fmt.Sprintf("inject=%s:signal=KILL:when=%d", name, k)},
 				args(dir)...)
 			if !strings.Contains(strings.Join(calls, "\n"), "killed by SIGKILL") {
-				continue // it was another thread's turn this time
+				continue // another thread made the call this time
 			}
 			kills++
 			after(t, dir, kills)
@@ -82,11 +81,11 @@ func killedEverywhere(t *testing.T, base string, args func(dir string) []string,
 	t.Logf("killed at %d points: %v", kills, counts)
 }
 
-func copyOf(t *testing.T, dir string) string {
+func copyDataDir(t *testing.T, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "data")
 	if err := os.Remove(filepath.Join(dir, "admin.sock")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		t.Fatal(err) // left by a process that was killed; a socket cannot be copied
+		t.Fatal(err) // a killed process leaves its socket, which cannot be copied
 	}
 	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
@@ -94,24 +93,24 @@ func copyOf(t *testing.T, dir string) string {
 	return to
 }
 
-// onDisk is what a stopped node has.
-type onDisk struct {
-	member   store.Membership
-	id       string
-	configs  []raft.Configuration
-	floor    lease.Token // greatest that any command of the log raises tokens to
-	contents string      // of log, term and vote
+// diskState is the persistent state of a stopped node.
+type diskState struct {
+	member     store.Membership
+	id         string
+	configs    []raft.Configuration
+	tokenFloor lease.Token // highest token floor set by a command in the log
+	contents   string      // dump of the log, term and vote
 }
 
-func readDir(t *testing.T, dir string) onDisk {
+func readDiskState(t *testing.T, dir string) diskState {
 	t.Helper()
-	defer unforked()()
+	defer blockForks()()
 	d, err := store.OpenOffline(dir, store.Options{Fatal: func(err error) { t.Error(err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	o := onDisk{member: d.Membership(), id: d.NodeID()}
+	o := diskState{member: d.Membership(), id: d.NodeID()}
 	_, stable, log := d.RaftStores()
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -135,7 +134,7 @@ func readDir(t *testing.T, dir string) onDisk {
 			}
 			for _, c := range entry.Commands {
 				if c.Op == lease.OpConfigure {
-					o.floor = max(o.floor, c.MinToken)
+					o.tokenFloor = max(o.tokenFloor, c.MinToken)
 				}
 			}
 		}
@@ -148,9 +147,10 @@ func readDir(t *testing.T, dir string) onDisk {
 	return o
 }
 
-// TestRecoveryThatIsKilledAnywhereIsTakenUp (P2, P15): it has happened as a whole, or not at all,
-// or the directory says to run it again; and run again it comes to the same, once.
-func TestRecoveryThatIsKilledAnywhereIsTakenUp(t *testing.T) {
+// TestRecover_KilledAtAnyWrite_IsResumable checks that an interrupted recovery has either completed, had no effect,
+// or marked the directory as unfinished (P2, P15). Running it again must give the same result as a single
+// uninterrupted run.
+func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	n := g.Others(g.Leader())[0]
@@ -159,19 +159,19 @@ func TestRecoveryThatIsKilledAnywhereIsTakenUp(t *testing.T) {
 	for _, n := range g.Nodes {
 		n.Kill()
 	}
-	before := readDir(t, n.Dir)
+	before := readDiskState(t, n.Dir)
 	args := func(dir string) []string { return []string{"recover", "--yes", "--data-dir", dir} }
-	killedEverywhere(t, n.Dir, args, func(t *testing.T, dir string, kills int) {
+	forEachCrashPoint(t, n.Dir, args, func(t *testing.T, dir string, kills int) {
 		t.Helper()
-		err := opens(t, dir)
-		var unfinished *store.UnfinishedError
+		err := tryOpenDir(t, dir)
+		var unfinished *store.UnfinishedRecoveryError
 		switch {
 		case errors.As(err, &unfinished) && kills > 0:
 		case err != nil:
 			t.Errorf("what is left is refused without a way on: %v", err)
 			return
 		default:
-			left := readDir(t, dir)
+			left := readDiskState(t, dir)
 			alone := len(left.configs[len(left.configs)-1].Servers) == 1
 			if recovered := left.member.ClusterID != before.member.ClusterID; recovered != alone {
 				t.Errorf("it is of cluster %s, alone: %v, and would start", left.member.ClusterID, alone)
@@ -181,14 +181,14 @@ func TestRecoveryThatIsKilledAnywhereIsTakenUp(t *testing.T) {
 		if code != 0 && !strings.Contains(printed, "has lost nobody") {
 			t.Errorf("taken up, it ends with %d:\n%s", code, printed)
 		}
-		wantRecovered(t, before, readDir(t, dir), token)
+		wantRecovered(t, before, readDiskState(t, dir), token)
 		if kills%15 == 1 {
 			wantServed(t, n, dir, token)
 		}
 	})
 }
 
-func wantRecovered(t *testing.T, before, after onDisk, token uint64) {
+func wantRecovered(t *testing.T, before, after diskState, token uint64) {
 	t.Helper()
 	m := after.member
 	if m.ClusterID == before.member.ClusterID || !slices.Equal(m.Replaced, []string{before.member.ClusterID}) ||
@@ -201,12 +201,13 @@ func wantRecovered(t *testing.T, before, after onDisk, token uint64) {
 		added[0].Servers[0].Suffrage != raft.Voter {
 		t.Errorf("added configurations: %+v", added)
 	}
-	if uint64(after.floor) <= token {
-		t.Errorf("tokens were raised to %d, and %d was granted before", after.floor, token)
+	if uint64(after.tokenFloor) <= token {
+		t.Errorf("tokens were raised to %d, and %d was granted before", after.tokenFloor, token)
 	}
 }
 
-// wantServed starts a node on a recovered directory, with the flags that it had as one of three.
+// wantServed starts a node on a recovered directory with its original three-node flags, and checks that it serves
+// requests.
 func wantServed(t *testing.T, n *chaos.Node, dir string, token uint64) {
 	t.Helper()
 	n.Start("--data-dir", dir)

@@ -11,8 +11,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// keepWriting acquires and releases through a node until it has ended, so that there is something
-// to write.
+// keepWriting generates log writes by acquiring and releasing locks through n until stop is called.
 func keepWriting(n *chaos.Node) (stop func()) {
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -33,8 +32,8 @@ func keepWriting(n *chaos.Node) (stop func()) {
 	return func() { close(quit); <-done }
 }
 
-// wantEnd checks that a node has ended by itself, as failed, with words in its log.
-func wantEnd(t *testing.T, n *chaos.Node, within time.Duration, words ...string) {
+// wantFailStop checks that the node exits with code 1, without a panic, and that its log contains the given words.
+func wantFailStop(t *testing.T, n *chaos.Node, within time.Duration, words ...string) {
 	t.Helper()
 	if code := n.WaitFor(within); code != 1 {
 		t.Errorf("%s ended with exit code %d", n.Name, code)
@@ -52,9 +51,9 @@ func wantEnd(t *testing.T, n *chaos.Node, within time.Duration, words ...string)
 	}
 }
 
-// TestDiskThatFailsEndsTheNodeAndTheOthersGoOn (P19): whatever the system says, and whoever hears
-// it; what was acknowledged stays, and the node comes back when its disk does.
-func TestDiskThatFailsEndsTheNodeAndTheOthersGoOn(t *testing.T) {
+// TestDisk_WriteFails_NodeExitsAndClusterContinues injects several disk errors into leaders and followers (P19).
+// Acknowledged writes must survive, and the node must rejoin once its disk works again.
+func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 	faults := map[string]struct {
 		rule   string
 		leader bool
@@ -77,10 +76,10 @@ func TestDiskThatFailsEndsTheNodeAndTheOthersGoOn(t *testing.T) {
 			held := leader.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
 			victim.InjectDisk(f.rule)
 			stop := keepWriting(g.Others(victim)[0])
-			wantEnd(t, victim, 30*time.Second, "/log", "could not be written", f.words)
+			wantFailStop(t, victim, 30*time.Second, "/log", "could not be written", f.words)
 			other := g.Others(victim)[1]
 			g.Leader()
-			if !f.leader { // a former Raft leader may not know whom to tell
+			if !f.leader { // a failed Raft leader may not know which node to notify
 				wantStatus(t, other, 3, victim.Name+" had to stop: ", f.words)
 			}
 			other.Put("/v1/locks/kept", "lease", held.Lease).Want(t, 200)
@@ -92,35 +91,35 @@ func TestDiskThatFailsEndsTheNodeAndTheOthersGoOn(t *testing.T) {
 	}
 }
 
-// TestFileThatMayNotGrowEndsTheNode (P19): a limit that the kernel itself enforces. Nothing that
-// was acknowledged is lost.
-func TestFileThatMayNotGrowEndsTheNode(t *testing.T) {
+// TestDisk_FileSizeLimit_NodeExits uses a limit enforced by the kernel instead of an injected error (P19). No
+// acknowledged write may be lost.
+func TestDisk_FileSizeLimit_NodeExits(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	held := n.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
 	n.LimitFiles(256 << 10)
 	stop := keepWriting(n)
-	wantEnd(t, n, 60*time.Second, "file too large", "raise the limit on the size of files")
+	wantFailStop(t, n, 60*time.Second, "file too large", "raise the limit on the size of files")
 	stop()
 	n.Start()
 	n.AwaitReady()
 	wantHolder(t, n, "kept", "holder", held.Token)
 }
 
-// TestDiskThatHangsEndsTheNode (guard 6, P17): a disk that takes a write and never answers gives no
-// error. The others have another leader soon; the node itself says why it goes.
-func TestDiskThatHangsEndsTheNode(t *testing.T) {
+// TestDisk_SyncHangs_NodeExits tests the workaround for a leader with a hung disk, which never returns an error
+// (P17). The other nodes must elect a new leader promptly, and the node must log why it exits.
+func TestDisk_SyncHangs_NodeExits(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	leader := g.Leader()
 	held := leader.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
-	letGo := leader.InjectDisk("inject=fdatasync:delay_enter=300000000")
+	stopInjection := leader.InjectDisk("inject=fdatasync:delay_enter=300000000")
 	began := time.Now()
 	others := g.Others(leader)
-	next := others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", ownLease(1), "wait", "20s")
+	next := others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", testLeaseID(1), "wait", "20s")
 	for next.Status != 201 && next.Status != 200 && time.Since(began) < 30*time.Second {
-		next = others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", ownLease(1), "wait", "20s")
+		next = others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", testLeaseID(1), "wait", "20s")
 	}
 	if took := time.Since(began); took > 15*time.Second {
 		t.Errorf("served again after %v: %s", took, next)
@@ -132,6 +131,6 @@ func TestDiskThatHangsEndsTheNode(t *testing.T) {
 		}
 		return nil
 	})
-	letGo()
-	wantEnd(t, leader, 10*time.Second, "has not come back for 30s", "the disk hangs")
+	stopInjection()
+	wantFailStop(t, leader, 10*time.Second, "has not come back for 30s", "the disk hangs")
 }

@@ -1,27 +1,25 @@
-// Package chaos runs real sidelock processes and injects faults while clients work: it kills,
-// pauses, restarts and disconnects them. It is for tests only.
+// Package chaos is a test harness that runs real sidelock processes and injects faults while clients use them. It can
+// kill, pause, restart and partition nodes.
 //
-// Begin with [Start], which starts a [Group] of processes on loopback. Each [Node] of the group can
-// be killed, paused, resumed and restarted, and takes requests over HTTP. [StartLinked] puts a
-// proxy on every link between the nodes, so that a test can cut, delay and reset each link
-// ([Links]). [StartWire] does the same for the connection from clients to an API. [Node.Hold] and
-// [Node.Events] open a [Stream]. [Node.Admin] sends requests as an administrator. Every answer, and
-// every frame of a stream, is checked against openapi.yaml. A test's TestMain calls [Main], which
-// builds the program once.
+// A test package calls [Main] from TestMain to build the program once. [Start] then starts a cluster ([Group]) on
+// loopback. Each [Node] can be killed, paused, resumed and restarted, and has methods that send it HTTP requests.
+// [StartLinked] puts a proxy on every link between nodes, so that a test can cut, delay or reset it (see [Links]).
+// [StartWire] puts a similar proxy between clients and a node's API. [Node.Hold] and [Node.Events] open a [Stream],
+// and [Node.Admin] sends requests to the admin socket. Every response and every stream frame is validated against
+// openapi.yaml.
 //
-// The tests that start processes have the build tag e2e. The test files, by subject:
-//
-//   - One fault, and its effect on locks and queues: killed, paused, restart, drain, minority,
-//     refused, links.
-//   - One fault, and its effect on streams: application, holds, cut_off, retried, slow, blackhole,
-//     forced, long_poll.
-//   - Many faults: line (the order of the queue), events (what subscribers get).
-//   - Members that come, go, move and are replaced: membership_*.
-//   - The transcripts of docs/api.md: docs, transcript.
-//   - What clients of each release send: conversation, conversation_repeat.
-//   - A random run of everything at once: random, worker, history. The flag -chaos makes it longer.
-//   - Locks and values under random faults, checked with Porcupine: linearizability. It also follows -chaos.
-//   - Times in docs/decide.md and docs/comparison.md: tables.
-//   - Disks that fail, fill up or hang: disk. Programs that are killed at each of their writes:
-//     crash_points. Both need strace.
+// Tests that start processes have the build tag e2e. The test files are organized by subject:
+//   - The effect of a single fault on locks and queues: failover, pause, restart, drain, readiness, startup,
+//     partition.
+//   - The effect of a single fault on streams: application, holds, hold_jeopardy, retry, slow_client, blackhole,
+//     force_release, long_poll.
+//   - Sequences of faults: fifo (queue order) and events (event delivery).
+//   - Adding, removing, moving and replacing members: membership_*.
+//   - The transcripts in docs/api.md: docs, transcript.
+//   - Compatibility with the clients of each release: api_compat, api_compat_replay.
+//   - Randomized fault injection: random_faults, worker, history. The -chaos flag sets the duration.
+//   - Locks and values under random faults, checked with Porcupine: linearizability. It also honors -chaos.
+//   - The measurements in docs/decide.md and docs/comparison.md: tables.
+//   - Disks that fail, fill up or hang (disk), and commands that are killed at each write (crash_points). Both
+//     require strace.
 package chaos

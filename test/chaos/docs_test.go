@@ -12,8 +12,8 @@ import (
 
 const apiPage = "docs/api.md"
 
-// pages are those whose transcripts are run, and how many commands each has at least.
-var pages = map[string]int{apiPage: 30}
+// minCommandsByPage lists the pages whose transcripts are run, with the minimum number of commands expected on each.
+var minCommandsByPage = map[string]int{apiPage: 30}
 
 func readPage(t *testing.T, page string) string {
 	t.Helper()
@@ -24,14 +24,14 @@ func readPage(t *testing.T, page string) string {
 	return string(text)
 }
 
-// TestTranscriptsInTheDocsAreTrue runs every command that a page shows, with curl, in order,
-// against a group of three, and compares what comes with what the page says.
-func TestTranscriptsInTheDocsAreTrue(t *testing.T) {
+// TestDocs_Transcripts_MatchRealResponses runs the commands on each page in order, using curl against a three-node
+// cluster, and compares their output with the page.
+func TestDocs_Transcripts_MatchRealResponses(t *testing.T) {
 	t.Parallel()
-	for page, atLeast := range pages {
+	for page, atLeast := range minCommandsByPage {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
-			steps := transcripts(page, readPage(t, page))
+			steps := parseTranscripts(page, readPage(t, page))
 			if len(steps) < atLeast {
 				t.Errorf("only %d commands on the page: are its blocks still marked as console?", len(steps))
 			}
@@ -39,7 +39,7 @@ func TestTranscriptsInTheDocsAreTrue(t *testing.T) {
 			for _, s := range steps {
 				shell.run(s)
 			}
-			shell.end()
+			shell.wantNoBackgroundJobs()
 		})
 	}
 }

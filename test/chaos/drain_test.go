@@ -11,10 +11,9 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestStoppingSidecarServesItsHoldersAndHandsOver sends SIGTERM to the Raft leader while its
-// clients hold locks: they renew and release through it, nobody new comes in there, and the group
-// goes on.
-func TestStoppingSidecarServesItsHoldersAndHandsOver(t *testing.T) {
+// TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership sends SIGTERM to the Raft leader while its clients hold
+// locks. They can still renew and release through it, new acquisitions are rejected, and the cluster stays available.
+func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--drain-timeout", "4s")
 	leader := g.Leader()
@@ -40,7 +39,7 @@ func TestStoppingSidecarServesItsHoldersAndHandsOver(t *testing.T) {
 		t.Errorf("resumed as %s, held with token %d", f, held.Token)
 	}
 	leader.Delete("/v1/locks/brief", "lease", brief.Lease).Want(t, 200)
-	// Callers of other sidecars are served as ever.
+	// Clients of other sidecars are unaffected.
 	other.Post("/v1/locks/brief", "ttl", "5m").Want(t, 201)
 
 	if code := leader.Wait(); code != 0 {
@@ -53,14 +52,14 @@ func TestStoppingSidecarServesItsHoldersAndHandsOver(t *testing.T) {
 	if term := next.Get("/v1/cluster").Want(t, 200).Body.Term; term <= termBefore {
 		t.Errorf("term %d, was %d", term, termBefore)
 	}
-	// Nothing was released that a client holds.
+	// The shutdown did not release the lock that is still held.
 	wantHolder(t, other, "kept", "me", held.Token)
 	other.Put("/v1/locks/kept", "lease", held.Lease).Want(t, 200)
 }
 
-// TestSidecarThatIsInNoGroupStopsAtOnce: nothing can have been taken through one that still waits
-// for the others.
-func TestSidecarThatIsInNoGroupStopsAtOnce(t *testing.T) {
+// TestDrain_BeforeBootstrap_ExitsImmediately checks that a node that is still waiting for its peers skips the drain,
+// since no lock can have been acquired through it.
+func TestDrain_BeforeBootstrap_ExitsImmediately(t *testing.T) {
 	t.Parallel()
 	n := chaos.Plan(t, 1).Nodes[0]
 	n.Start("--cluster-size", "3", "--join", n.Peer, "--drain-timeout", "5m", "--ephemeral")

@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	electorTTL    = 4 * time.Second
-	electorPoll   = electorTTL / 2         // by default
-	electorAnswer = 500 * time.Millisecond // in which an elector answers
-	electorTurn   = time.Minute            // for another leader, on a busy machine
+	electorTTL             = 4 * time.Second
+	electorPollInterval    = electorTTL / 2         // the elector's default
+	electorRequestTimeout  = 500 * time.Millisecond // for one request to an elector
+	electorFailoverTimeout = time.Minute            // generous, for busy machines
 )
 
-// elector is `sidelock kubernetes-elector` beside a sidecar, with an application that asks it
-// all the time.
+// elector is a `sidelock kubernetes-elector` process attached to a sidecar, together with an application that polls
+// it continuously.
 type elector struct {
 	t    *testing.T
 	id   string
@@ -35,16 +35,16 @@ type elector struct {
 	cmd  *exec.Cmd
 }
 
-// answers are what all applications were told.
-type answers struct {
-	mu  sync.Mutex
-	all []answer
+// observationLog collects the responses received by all applications.
+type observationLog struct {
+	mu      sync.Mutex
+	entries []leaderObservation
 }
 
-// answer is a name that an application relies on from the moment of the answer to its next poll.
-type answer struct {
-	by, name string
-	at       time.Time
+// leaderObservation is a leader name that an application relies on from the response until its next poll.
+type leaderObservation struct {
+	observer, name string
+	at             time.Time
 }
 
 // start runs the program with the arguments of a manifest.
@@ -60,7 +60,7 @@ func (e *elector) start() {
 }
 
 func (e *elector) kill() {
-	_ = e.cmd.Process.Kill() // it may have ended
+	_ = e.cmd.Process.Kill() // it may already have exited
 	_ = e.cmd.Wait()
 }
 
@@ -71,16 +71,16 @@ func (e *elector) signal(s syscall.Signal) {
 	}
 }
 
-// forceOut has an administrator end the lead.
-func (e *elector) forceOut() {
+// forceRelease force-releases the election as an administrator.
+func (e *elector) forceRelease() {
 	e.t.Helper()
 	const path = "/v1/elections/default.example"
-	force(e.node, path, e.node.Get(path).Want(e.t, 200).Body.Leader.Token).Want(e.t, 200)
+	forceRelease(e.node, path, e.node.Get(path).Want(e.t, 200).Body.Leader.Token).Want(e.t, 200)
 }
 
-// ask returns the name in an answer; "" also if there is none in time.
-func (e *elector) ask() string {
-	client := &http.Client{Timeout: electorAnswer, Transport: &http.Transport{DisableKeepAlives: true}}
+// queryLeader returns the leader name that the elector reports, or "" if there is no leader or no timely response.
+func (e *elector) queryLeader() string {
+	client := &http.Client{Timeout: electorRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := client.Get("http://" + e.http + "/")
 	if err != nil {
 		return ""
@@ -98,14 +98,14 @@ func (e *elector) ask() string {
 	return name
 }
 
-// poll asks until stop is closed.
-func (e *elector) poll(to *answers, stop <-chan struct{}) {
+// poll queries the elector and records the responses until stop is closed.
+func (e *elector) poll(to *observationLog, stop <-chan struct{}) {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		if name := e.ask(); name != "" {
+		if name := e.queryLeader(); name != "" {
 			to.mu.Lock()
-			to.all = append(to.all, answer{e.id, name, time.Now()})
+			to.entries = append(to.entries, leaderObservation{e.id, name, time.Now()})
 			to.mu.Unlock()
 		}
 		select {
@@ -116,13 +116,13 @@ func (e *elector) poll(to *answers, stop <-chan struct{}) {
 	}
 }
 
-// named returns the candidate that was last told, after since, that it leads; nil if none was.
-func (a *answers) named(all []*elector, since time.Time) (leader *elector) {
+// lastLeader returns the elector that most recently reported itself as the leader after since, or nil if none did.
+func (a *observationLog) lastLeader(candidates []*elector, since time.Time) (leader *elector) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, told := range a.all {
-		for _, e := range all {
-			if told.at.After(since) && told.by == e.id && told.name == e.id {
+	for _, observed := range a.entries {
+		for _, e := range candidates {
+			if observed.at.After(since) && observed.observer == e.id && observed.name == e.id {
 				leader = e
 			}
 		}
@@ -130,25 +130,25 @@ func (a *answers) named(all []*elector, since time.Time) (leader *elector) {
 	return leader
 }
 
-// check fails if two names were relied on at the same time, by whichever applications.
-func (a *answers) check(t *testing.T) {
+// check fails the test if any applications relied on two different leader names at the same time.
+func (a *observationLog) check(t *testing.T) {
 	t.Helper()
-	last := map[string]answer{} // by name
-	for _, told := range a.all {
+	last := map[string]leaderObservation{} // by name
+	for _, observed := range a.entries {
 		for name, before := range last {
-			if name != told.name && told.at.Sub(before.at) < electorPoll {
+			if name != observed.name && observed.at.Sub(before.at) < electorPollInterval {
 				t.Fatalf("%s was told that %s leads, %s after %s was told that %s does",
-					told.by, told.name, told.at.Sub(before.at), before.by, name)
+					observed.observer, observed.name, observed.at.Sub(before.at), before.observer, name)
 			}
 		}
-		last[told.name] = told
+		last[observed.name] = observed
 	}
 }
 
-// electors starts a group of three with an elector beside each sidecar.
-func electors(t *testing.T) []*elector {
+// startElectors starts a three-node cluster with one elector per sidecar.
+func startElectors(t *testing.T) []*elector {
 	t.Helper()
-	var all []*elector
+	var candidates []*elector
 	for i, n := range chaos.Start(t, 3).Nodes {
 		host, _, err := net.SplitHostPort(n.API)
 		if err != nil {
@@ -161,26 +161,26 @@ func electors(t *testing.T) []*elector {
 		e := &elector{t: t, id: fmt.Sprintf("web-%d", i), http: l.Addr().String(), node: n}
 		l.Close()
 		e.start()
-		all = append(all, e)
+		candidates = append(candidates, e)
 	}
-	return all
+	return candidates
 }
 
-// TestElector_LeaderFails_OneNameAtATime ends leaders in every way. No two names may be relied on
-// at the same time, whichever application was told them, for a polling interval from each answer.
+// TestElector_LeaderFails_OneNameAtATime makes the leader fail in several ways. Each application relies on a response
+// for one polling interval, and no two different names may be relied on at the same time.
 func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 	t.Parallel()
-	all := electors(t)
-	told, stop := &answers{}, make(chan struct{})
+	candidates := startElectors(t)
+	observed, stop := &observationLog{}, make(chan struct{})
 	var polls sync.WaitGroup
-	for _, e := range all {
-		polls.Go(func() { e.poll(told, stop) })
+	for _, e := range candidates {
+		polls.Go(func() { e.poll(observed, stop) })
 	}
 	leader := func(but *elector) (e *elector) {
 		t.Helper()
 		since := time.Now()
-		chaos.Until(t, electorTurn, "a leader", func() error {
-			if e = told.named(all, since); e == nil || e == but {
+		chaos.Until(t, electorFailoverTimeout, "a leader", func() error {
+			if e = observed.lastLeader(candidates, since); e == nil || e == but {
 				return fmt.Errorf("the leader is %v", e)
 			}
 			return nil
@@ -194,7 +194,7 @@ func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 		{"elector killed", (*elector).kill, (*elector).start},
 		{"sidecar killed", func(e *elector) { e.node.Kill() }, func(e *elector) { e.node.Start() }},
 		{"elector paused", func(e *elector) { e.signal(syscall.SIGSTOP) }, func(e *elector) { e.signal(syscall.SIGCONT) }},
-		{"lead ended by force", (*elector).forceOut, func(*elector) {}},
+		{"lead ended by force", (*elector).forceRelease, func(*elector) {}},
 		{"elector terminated", func(e *elector) { e.signal(syscall.SIGTERM) }, func(e *elector) { _ = e.cmd.Wait(); e.start() }},
 	} {
 		old := leader(nil)
@@ -207,24 +207,24 @@ func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 	leader(nil)
 	close(stop)
 	polls.Wait()
-	told.check(t)
+	observed.check(t)
 }
 
-// TestElector_ReadinessProbe_FindsLeader runs the probe that manifests have.
+// TestElector_ReadinessProbe_FindsLeader runs the readiness probe used in Kubernetes manifests.
 func TestElector_ReadinessProbe_FindsLeader(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "curl", "grep")
-	all := electors(t)
+	candidates := startElectors(t)
 	ready := func(e *elector) bool {
 		line := "curl -v --silent http://" + e.http + "/ 2>&1 | grep $HOSTNAME"
 		probe := exec.Command("sh", "-c", line)
 		probe.Env = append(probe.Environ(), "HOSTNAME="+e.id)
 		return probe.Run() == nil
 	}
-	chaos.UntilSeldom(t, electorTurn, "one of them to be ready", func() error {
-		for i, e := range all {
-			if name := e.ask(); name == e.id && ready(e) {
-				if other := all[(i+1)%3]; other.ask() == e.id && ready(other) {
+	chaos.UntilSeldom(t, electorFailoverTimeout, "one of them to be ready", func() error {
+		for i, e := range candidates {
+			if name := e.queryLeader(); name == e.id && ready(e) {
+				if other := candidates[(i+1)%3]; other.queryLeader() == e.id && ready(other) {
 					t.Errorf("%s is ready, and %s leads", other.id, e.id)
 				}
 				return nil
@@ -234,14 +234,14 @@ func TestElector_ReadinessProbe_FindsLeader(t *testing.T) {
 	})
 }
 
-func TestElector_NoMajority_NamesNobody(t *testing.T) {
+func TestElector_NoQuorum_ReportsNoLeader(t *testing.T) {
 	t.Parallel()
-	all := electors(t)
+	candidates := startElectors(t)
 	everybody := func(what string, says func(name string) bool) {
 		t.Helper()
-		chaos.Until(t, electorTurn, what, func() error {
-			for _, e := range all {
-				if name := e.ask(); !says(name) {
+		chaos.Until(t, electorFailoverTimeout, what, func() error {
+			for _, e := range candidates {
+				if name := e.queryLeader(); !says(name) {
 					return fmt.Errorf("%s says %q", e.id, name)
 				}
 			}
@@ -249,7 +249,7 @@ func TestElector_NoMajority_NamesNobody(t *testing.T) {
 		})
 	}
 	everybody("a leader", func(name string) bool { return name != "" })
-	all[0].node.Kill()
-	all[1].node.Kill()
+	candidates[0].node.Kill()
+	candidates[1].node.Kill()
 	everybody("no leader", func(name string) bool { return name == "" })
 }

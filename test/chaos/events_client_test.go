@@ -14,7 +14,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-func clientOf(t *testing.T, n *chaos.Node) *client.Client {
+func newGoClient(t *testing.T, n *chaos.Node) *client.Client {
 	t.Helper()
 	c, err := client.New("http://" + n.API)
 	if err != nil {
@@ -24,18 +24,18 @@ func clientOf(t *testing.T, n *chaos.Node) *client.Client {
 	return c
 }
 
-// TestEvents_SidecarRestarts_AreComplete follows what happens through a sidecar that is killed in
-// between.
+// TestEvents_SidecarRestarts_AreComplete subscribes to events through a sidecar that is killed and restarted, and
+// checks that none are missed.
 func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	watched, worker := g.Nodes[0], clientOf(t, g.Nodes[1])
+	watched, worker := g.Nodes[0], newGoClient(t, g.Nodes[1])
 	events := make(chan admin.Event, 100)
-	feed := admin.New(clientOf(t, watched))
-	var all sync.WaitGroup
-	all.Go(func() {
+	feed := admin.New(newGoClient(t, watched))
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for e, err := range feed.Events(ctx, admin.EventsOptions{Kind: client.KindLock, Prefix: "seen"}) {
 			if err != nil {
 				t.Error(err)
@@ -55,7 +55,7 @@ func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
 	if e := next(); e.Event != "state" || e.More || len(e.Locks) != 0 {
 		t.Fatalf("%+v", e)
 	}
-	turn := func(i int) uint64 {
+	lockAndRelease := func(i int) uint64 {
 		l, err := worker.TryLock(ctx, fmt.Sprint("seen-", i), client.LockOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -82,12 +82,12 @@ func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
 			}
 		}
 	}
-	want(0, turn(0))
+	want(0, lockAndRelease(0))
 	watched.Kill()
-	token := turn(1)
+	token := lockAndRelease(1)
 	watched.Start()
 	want(1, token)
-	want(2, turn(2))
+	want(2, lockAndRelease(2))
 	cancel()
-	all.Wait()
+	wg.Wait()
 }

@@ -13,13 +13,12 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// busy lets clients take locks, wait for them, and let go of them in every way, until the context
-// ends.
-func busy(ctx context.Context, g *chaos.Group, clients int) (wait func()) {
-	var all sync.WaitGroup
+// startLockLoad starts clients that contend for locks and either release them or let them expire, until ctx is done.
+func startLockLoad(ctx context.Context, g *chaos.Group, clients int) (wait func()) {
+	var wg sync.WaitGroup
 	for i := range clients {
 		rng := mathrand.New(mathrand.NewPCG(uint64(i), 7))
-		all.Go(func() {
+		wg.Go(func() {
 			for ctx.Err() == nil {
 				n := g.Nodes[rng.IntN(len(g.Nodes))]
 				path := fmt.Sprint("/v1/locks/hot-", rng.IntN(3))
@@ -29,31 +28,31 @@ func busy(ctx context.Context, g *chaos.Group, clients int) (wait func()) {
 					n.Ask(ask, "DELETE", path, "lease", a.Body.Lease)
 				}
 				cancel()
-				pause(ctx, time.Duration(rng.IntN(20))*time.Millisecond)
+				sleep(ctx, time.Duration(rng.IntN(20))*time.Millisecond)
 			}
 		})
 	}
-	return all.Wait
+	return wg.Wait
 }
 
-// watchAll starts watchers.
-func watchAll(ctx context.Context, all []*watcher) (wait func()) {
-	for _, w := range all {
+// startWatchers runs the watchers until ctx is done. The returned function waits for them to exit.
+func startWatchers(ctx context.Context, watchers []*watcher) (wait func()) {
+	for _, w := range watchers {
 		go w.run(ctx)
 	}
 	return func() {
-		for _, w := range all {
-			<-w.over
+		for _, w := range watchers {
+			<-w.done
 		}
 	}
 }
 
-// finish writes one event more, and returns when every watcher has seen it.
-func finish(t *testing.T, g *chaos.Group, all []*watcher, mark string) {
+// awaitMarkerEvent acquires the lock named mark and waits until every watcher has seen the resulting event.
+func awaitMarkerEvent(t *testing.T, g *chaos.Group, watchers []*watcher, mark string) {
 	t.Helper()
 	var seen []<-chan struct{}
-	for _, w := range all {
-		seen = append(seen, w.sees(mark))
+	for _, w := range watchers {
+		seen = append(seen, w.whenSeen(mark))
 	}
 	chaos.Until(t, 20*time.Second, "the last event", func() error {
 		a := g.Leader().Post("/v1/locks/"+mark, "ttl", "1h", "lease", "the-lease-of-a-test-for-"+mark)
@@ -67,65 +66,65 @@ func finish(t *testing.T, g *chaos.Group, all []*watcher, mark string) {
 		select {
 		case <-c:
 		case <-timeout:
-			t.Fatalf("%s has not seen the last event; it is at %s", all[i].name, all[i].position())
+			t.Fatalf("%s has not seen the last event; it is at %s", watchers[i].name, watchers[i].position())
 		}
 	}
 }
 
-// TestWatchersSeeEveryEventOnceThroughRestartsAndLeaderChanges: whichever sidecar they ask, and
-// however often they move.
-func TestWatchersSeeEveryEventOnceThroughRestartsAndLeaderChanges(t *testing.T) {
+// TestEvents_RestartsAndFailovers_DeliveredExactlyOnce checks that watchers see every event exactly once, whichever
+// sidecar they use and however often they switch.
+func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
 	t.Parallel()
 	g := chaos.StartLinked(t, 3, "--drain-timeout", "500ms")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var all []*watcher
+	var watchers []*watcher
 	for i := range 6 {
 		w := newWatcher(g, fmt.Sprint("watcher ", i), i, "prefix", "hot-")
-		w.stays, w.sse = i < 3, i%2 == 0
-		all = append(all, w)
+		w.sticky, w.sse = i < 3, i%2 == 0
+		watchers = append(watchers, w)
 	}
-	watched := watchAll(ctx, all)
+	watched := startWatchers(ctx, watchers)
 	work, stop := context.WithCancel(ctx)
-	worked := busy(work, g, 6)
+	worked := startLockLoad(work, g, 6)
 
 	leader := g.Leader()
 	follower := g.Others(leader)[0]
 	for _, fault := range []func(){
-		func() { follower.Kill(); pause(ctx, 300*time.Millisecond); follower.Start() },
-		func() { leader.Kill(); pause(ctx, 300*time.Millisecond); leader.Start() },
+		func() { follower.Kill(); sleep(ctx, 300*time.Millisecond); follower.Start() },
+		func() { leader.Kill(); sleep(ctx, 300*time.Millisecond); leader.Start() },
 		func() {
 			leader = g.Leader()
 			g.Links.Isolate(leader.Name)
-			pause(ctx, 1200*time.Millisecond)
+			sleep(ctx, 1200*time.Millisecond)
 			g.Links.HealAll()
 		},
-		func() { leader = g.Leader(); leader.Pause(); pause(ctx, 900*time.Millisecond); leader.Resume() },
+		func() { leader = g.Leader(); leader.Pause(); sleep(ctx, 900*time.Millisecond); leader.Resume() },
 		func() { leader = g.Leader(); leader.Terminate(); leader.Wait(); leader.Start() },
 	} {
-		pause(ctx, 300*time.Millisecond)
+		sleep(ctx, 300*time.Millisecond)
 		fault()
 		g.AwaitReady()
 	}
 	stop()
 	worked()
-	finish(t, g, all, "hot-last")
+	awaitMarkerEvent(t, g, watchers, "hot-last")
 	cancel()
 	watched()
 
-	c := compare(t, all)
+	c := compareWatchers(t, watchers)
 	kinds := map[string]int{}
 	for _, e := range c.sorted {
 		kinds[e.Event]++
 	}
 	states, whole := 0, 0
-	for _, w := range all {
-		states += len(w.told)
-		if len(w.told) == 1 {
+	for _, w := range watchers {
+		states += len(w.segments)
+		if len(w.segments) == 1 {
 			whole++
 		}
 	}
-	t.Logf("%d events %v; %d states for %d watchers, %d of whom saw one alone", len(c.sorted), kinds, states, len(all),
+	t.Logf("%d events %v; %d states for %d watchers, %d of whom saw one alone", len(c.sorted), kinds, states, len(watchers),
 		whole)
 	if len(c.sorted) < 100 || whole == 0 {
 		t.Error("the test has seen too little")

@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// gate delays or holds back the bytes on some connections. It is open at first.
+// gate delays or stalls the traffic on a set of connections. A new gate lets everything through.
 type gate struct {
-	mu      sync.Mutex
-	cut     bool
-	answers bool // cut holds back only what goes to the near ends
-	delay   time.Duration
-	changed chan struct{} // closed and replaced when cut or delay changes
-	pipes   map[*pipe]struct{}
+	mu            sync.Mutex
+	cut           bool
+	responsesOnly bool // cut affects only traffic to the clients
+	delay         time.Duration
+	changed       chan struct{} // closed and replaced when cut or delay changes
+	conns         map[*proxyConn]struct{}
 }
 
-func newGate() *gate { return &gate{changed: make(chan struct{}), pipes: map[*pipe]struct{}{}} }
+func newGate() *gate { return &gate{changed: make(chan struct{}), conns: map[*proxyConn]struct{}{}} }
 
-// set changes the gate, also for bytes that wait already.
+// set applies change to the gate. The change also affects bytes that are already waiting.
 func (g *gate) set(change func(*gate)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -28,20 +28,20 @@ func (g *gate) set(change func(*gate)) {
 	g.changed = make(chan struct{})
 }
 
-// pass waits until bytes that arrived at came may go on to the near end, if near is set, or to the far
-// end. It returns false if done is closed first.
-func (g *gate) pass(came time.Time, near bool, done <-chan struct{}) bool {
+// wait blocks until bytes that arrived at receivedAt may be forwarded, to the client if toClient is set and to the
+// server otherwise. It returns false if done is closed first.
+func (g *gate) wait(receivedAt time.Time, toClient bool, done <-chan struct{}) bool {
 	for {
 		g.mu.Lock()
-		cut, changed, left := g.cut && (near || !g.answers), g.changed, time.Until(came.Add(g.delay))
+		cut, changed, remaining := g.cut && (toClient || !g.responsesOnly), g.changed, time.Until(receivedAt.Add(g.delay))
 		g.mu.Unlock()
-		if !cut && left <= 0 {
+		if !cut && remaining <= 0 {
 			return true
 		}
 		var due <-chan time.Time
 		var timer *time.Timer
 		if !cut {
-			timer = time.NewTimer(left)
+			timer = time.NewTimer(remaining)
 			due = timer.C
 		}
 		select {
@@ -60,116 +60,116 @@ func (g *gate) pass(came time.Time, near bool, done <-chan struct{}) bool {
 	}
 }
 
-// reset resets every open connection at once.
+// reset resets all open connections.
 func (g *gate) reset() {
 	g.mu.Lock()
-	pipes := make([]*pipe, 0, len(g.pipes))
-	for p := range g.pipes {
-		pipes = append(pipes, p)
+	conns := make([]*proxyConn, 0, len(g.conns))
+	for p := range g.conns {
+		conns = append(conns, p)
 	}
 	g.mu.Unlock()
-	for _, p := range pipes {
+	for _, p := range conns {
 		p.abort()
 	}
 }
 
-// pipe is one connection that passes a gate, in both directions.
-type pipe struct {
-	gate *gate
-	near net.Conn // to the client that dialed
-	far  net.Conn // to the target; nil until it is dialed
-	done chan struct{}
-	once sync.Once
-	mu   sync.Mutex // guards far
+// proxyConn is a proxied connection whose traffic passes through a gate in both directions.
+type proxyConn struct {
+	gate   *gate
+	client net.Conn // the accepted connection
+	server net.Conn // connection to the target; nil until dialed
+	done   chan struct{}
+	once   sync.Once
+	mu     sync.Mutex // guards server
 }
 
-func (g *gate) admit(near net.Conn) *pipe {
-	p := &pipe{gate: g, near: near, done: make(chan struct{})}
+func (g *gate) addConn(client net.Conn) *proxyConn {
+	p := &proxyConn{gate: g, client: client, done: make(chan struct{})}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.pipes[p] = struct{}{}
+	g.conns[p] = struct{}{}
 	return p
 }
 
 // abort closes both ends with a reset.
-func (p *pipe) abort() { p.close(true) }
+func (p *proxyConn) abort() { p.close(true) }
 
 // close closes both ends. Bytes that were written still arrive, unless reset is set.
-func (p *pipe) close(reset bool) {
+func (p *proxyConn) close(reset bool) {
 	p.once.Do(func() {
 		close(p.done)
 		p.gate.mu.Lock()
-		delete(p.gate.pipes, p)
+		delete(p.gate.conns, p)
 		p.gate.mu.Unlock()
 	})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, c := range []net.Conn{p.near, p.far} {
+	for _, c := range []net.Conn{p.client, p.server} {
 		if c == nil {
 			continue
 		}
 		if tcp, ok := c.(*net.TCPConn); ok && reset {
-			_ = tcp.SetLinger(0) // the connection may be closed already
+			_ = tcp.SetLinger(0) // the connection may already be closed
 		}
 		c.Close()
 	}
 }
 
-// connect dials the target once the gate is open. It then sends said, the bytes that were read from
-// the near end already. They are delayed three times: before them, TCP sends a packet in each direction.
-func (p *pipe) connect(target string, said []byte) bool {
+// connect dials the target once the gate is open, and sends prefix, the bytes already read from the client. It
+// applies the gate's delay three times, because the TCP handshake sends one packet in each direction before the data.
+func (p *proxyConn) connect(target string, prefix []byte) bool {
 	for range 3 {
-		if !p.gate.pass(time.Now(), false, p.done) {
+		if !p.gate.wait(time.Now(), false, p.done) {
 			return false
 		}
 	}
-	far, err := net.DialTimeout("tcp", target, probeWithin)
+	server, err := net.DialTimeout("tcp", target, probeTimeout)
 	if err != nil {
 		return false
 	}
 	p.mu.Lock()
-	p.far = far
+	p.server = server
 	p.mu.Unlock()
 	select {
-	case <-p.done: // aborted meanwhile, before far was known
-		far.Close()
+	case <-p.done: // aborted before p.server was set
+		server.Close()
 		return false
 	default:
 	}
-	_, err = far.Write(said)
+	_, err = server.Write(prefix)
 	return err == nil
 }
 
-// run copies bytes until both directions have ended.
-func (p *pipe) run() {
-	var both sync.WaitGroup
-	both.Go(func() { p.carry(p.far, p.near) })
-	both.Go(func() { p.carry(p.near, p.far) })
-	both.Wait()
+// run forwards traffic until both directions are closed.
+func (p *proxyConn) run() {
+	var wg sync.WaitGroup
+	wg.Go(func() { p.forward(p.server, p.client) })
+	wg.Go(func() { p.forward(p.client, p.server) })
+	wg.Wait()
 }
 
 // chunk is a piece of data in transit.
 type chunk struct {
-	bytes []byte
-	came  time.Time
+	bytes      []byte
+	receivedAt time.Time
 }
 
 const (
-	chunkBytes  = 32 << 10
-	chunksUnder = 64 // in transit in one direction; no more is read from the sender
+	chunkBytes        = 32 << 10
+	maxInflightChunks = 64 // per direction; reading stops at this limit
 )
 
-// carry copies bytes from one end to the other through the gate. The end of the data is passed on
-// like the bytes before it. A failed write resets both ends.
-func (p *pipe) carry(to, from net.Conn) {
-	way := make(chan chunk, chunksUnder)
+// forward copies bytes from one connection to the other through the gate. EOF is delayed like the data before it. A
+// failed write resets both connections.
+func (p *proxyConn) forward(to, from net.Conn) {
+	chunks := make(chan chunk, maxInflightChunks)
 	go func() {
-		defer close(way)
+		defer close(chunks)
 		buf := make([]byte, chunkBytes)
 		for {
 			n, err := from.Read(buf)
 			select {
-			case way <- chunk{bytes.Clone(buf[:n]), time.Now()}:
+			case chunks <- chunk{bytes.Clone(buf[:n]), time.Now()}:
 			case <-p.done:
 				return
 			}
@@ -179,9 +179,9 @@ func (p *pipe) carry(to, from net.Conn) {
 		}
 	}()
 	last := time.Now()
-	for c := range way {
-		last = c.came
-		if !p.gate.pass(c.came, to == p.near, p.done) {
+	for c := range chunks {
+		last = c.receivedAt
+		if !p.gate.wait(c.receivedAt, to == p.client, p.done) {
 			return
 		}
 		if _, err := to.Write(c.bytes); err != nil {
@@ -189,7 +189,7 @@ func (p *pipe) carry(to, from net.Conn) {
 			return
 		}
 	}
-	if p.gate.pass(last, to == p.near, p.done) {
-		_ = to.(*net.TCPConn).CloseWrite() // an error shows in the other direction
+	if p.gate.wait(last, to == p.client, p.done) {
+		_ = to.(*net.TCPConn).CloseWrite() // an error surfaces in the other direction
 	}
 }

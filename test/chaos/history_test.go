@@ -11,53 +11,54 @@ import (
 	"github.com/sidelock/sidelock/test/support/history"
 )
 
-// grant is one time that a client held a lock, as the client knows it. All times are of one
+// observedGrant is one period during which a client held a lock, as seen by that client. All times come from one
 // machine's monotonic clock.
-type grant struct {
-	name, lease string
-	client      int
-	token       uint64
-	index       uint64    // at which the answer was true; 0: not known
-	streamed    bool      // held by a stream
-	plain       bool      // granted at once
-	asked       time.Time // the acquire was sent
-	from        time.Time // the client knew that it held
-	until       time.Time // the client's last safe deadline, or when it sent the release
-	kept        time.Time // until then it must not end by itself: when the last acknowledged renewal was sent, + TTL
-	ends        time.Time // the last renewal's answer + TTL: by then, or soon after, it ends by itself
-	released    bool
+type observedGrant struct {
+	name, lease    string
+	client         int
+	token          uint64
+	index          uint64    // Raft index of the response; 0 if unknown
+	streamed       bool      // held by a stream
+	immediate      bool      // granted without queueing
+	requestedAt    time.Time // when the acquire request was sent
+	grantedAt      time.Time // when the client learned of the grant
+	safeUntil      time.Time // the client's last safe deadline, or when it sent the release
+	earliestExpiry time.Time // send time of the last acknowledged renewal, plus the TTL
+	latestExpiry   time.Time // response time of the last renewal, plus the TTL; expiry may lag slightly
+	released       bool
 }
 
-// look is one linearizable read, or a sidecar's claim that a candidate of its own leads.
-type look struct {
-	name      string
-	claim     bool
-	sent, got time.Time
-	token     uint64 // of the holder; 0: free
+// observedRead is a linearizable read, or a health check in which a sidecar reported that one of its own candidates
+// is the leader.
+type observedRead struct {
+	name           string
+	healthCheck    bool
+	sent, received time.Time
+	token          uint64 // the holder's token; 0 if free
 }
 
-// clientHistory is what the clients of a random run saw. It is safe for concurrent use.
+// clientHistory records what the clients of a randomized run observed. It is safe for concurrent use.
 type clientHistory struct {
 	mu                  sync.Mutex
-	grants              []*grant
-	looks               []look
+	grants              []*observedGrant
+	reads               []observedRead
 	ok, failed, unknown int
 	lastWrite           time.Time
 	worstGap            time.Duration // between two acknowledged writes
-	register            map[string]*grant
-	overlaps            int // late writes of overstayers that the register refused
-	resumed, warned     int // streams: gone on with at another sidecar; holders that were in jeopardy
+	register            map[string]*observedGrant
+	fencedWrites        int // writes after the deadline that the register rejected
+	resumed, warned     int // streams resumed on another sidecar; jeopardy frames received
 	violations          []string
 }
 
-func newHistory() *clientHistory { return &clientHistory{register: map[string]*grant{}} }
+func newHistory() *clientHistory { return &clientHistory{register: map[string]*observedGrant{}} }
 
-func (h *clientHistory) violate(format string, args ...any) {
+func (h *clientHistory) addViolation(format string, args ...any) {
 	h.violations = append(h.violations, fmt.Sprintf(format, args...))
 }
 
-// wrote notes that a write was acknowledged at the given time.
-func (h *clientHistory) wrote(at time.Time) {
+// recordAck records that a write was acknowledged at the given time.
+func (h *clientHistory) recordAck(at time.Time) {
 	if h.lastWrite.IsZero() {
 		h.lastWrite = at
 	}
@@ -67,9 +68,9 @@ func (h *clientHistory) wrote(at time.Time) {
 	}
 }
 
-// write is a write to what the lock protects: a register that refuses tokens smaller than the
-// greatest it has seen.
-func (h *clientHistory) write(g *grant) {
+// fencedWrite simulates a write to the resource that the lock protects: a register that rejects tokens lower than the
+// highest it has seen.
+func (h *clientHistory) fencedWrite(g *observedGrant) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	last := h.register[g.name]
@@ -77,91 +78,91 @@ func (h *clientHistory) write(g *grant) {
 	case last == nil || g.token > last.token || g == last:
 		h.register[g.name] = g
 	case g.token == last.token:
-		h.violate("accepted stale write: %s and %s both write %s with token %d", last.lease, g.lease, g.name, g.token)
-	case time.Now().Before(g.until):
-		h.violate("%s: token %d is refused before its safe deadline, %d has written", g.name, g.token, last.token)
+		h.addViolation("accepted stale write: %s and %s both write %s with token %d", last.lease, g.lease, g.name, g.token)
+	case time.Now().Before(g.safeUntil):
+		h.addViolation("%s: token %d is refused before its safe deadline, %d has written", g.name, g.token, last.token)
 	default:
-		h.overlaps++
+		h.fencedWrites++
 	}
 }
 
-// check finds what must not be in a history.
+// check verifies the history and records any violations.
 func (h *clientHistory) check() {
 	var intervals []history.Interval
 	for _, g := range h.grants {
 		intervals = append(intervals, history.Interval{Name: g.name, Holder: g.lease, Token: g.token,
-			Requested: g.asked, Start: g.from, End: g.until})
+			Requested: g.requestedAt, Start: g.grantedAt, End: g.safeUntil})
 	}
 	// Tokens are ordered by real time, not by the index of the response: a sidecar that retries a request
 	// may respond with a later index than that of the grant.
 	for _, v := range slices.Concat(history.CheckUniqueTokens(intervals), history.CheckTokenOrder(intervals),
 		history.CheckExclusive(intervals)) {
-		h.violate("%v", v)
+		h.addViolation("%v", v)
 	}
 	for _, grants := range h.byName() {
-		h.checkOne(grants)
+		h.checkGrants(grants)
 	}
-	h.checkLooks()
+	h.checkReads()
 }
 
-// byName gives each lock's grants, by token.
-func (h *clientHistory) byName() map[string][]*grant {
-	names := map[string][]*grant{}
+// byName returns each lock's grants, sorted by token.
+func (h *clientHistory) byName() map[string][]*observedGrant {
+	names := map[string][]*observedGrant{}
 	for _, g := range h.grants {
 		names[g.name] = append(names[g.name], g)
 	}
 	for _, grants := range names {
-		slices.SortFunc(grants, func(a, b *grant) int { return cmp.Compare(a.token, b.token) })
+		slices.SortFunc(grants, func(a, b *observedGrant) int { return cmp.Compare(a.token, b.token) })
 	}
 	return names
 }
 
-// checkOne checks that the indexes of one lock's grants increase with their tokens, and that no lease expired
+// checkGrants checks that the indexes of one lock's grants increase with their tokens, and that no lease expired
 // before its TTL.
-func (h *clientHistory) checkOne(grants []*grant) {
+func (h *clientHistory) checkGrants(grants []*observedGrant) {
 	for i := 1; i < len(grants); i++ {
 		a, b := grants[i-1], grants[i]
 		if a.index != 0 && b.index != 0 && b.index <= a.index {
-			h.violate("%s: token %d at index %d, then token %d at index %d", a.name, a.token, a.index, b.token, b.index)
+			h.addViolation("%s: token %d at index %d, then token %d at index %d", a.name, a.token, a.index, b.token, b.index)
 		}
-		if b.from.Before(a.kept) && !a.released {
-			h.violate("%s: token %d ended %s before its TTL after its last renewal, and %d was granted", a.name, a.token,
-				a.kept.Sub(b.from), b.token)
+		if b.grantedAt.Before(a.earliestExpiry) && !a.released {
+			h.addViolation("%s: token %d ended %s before its TTL after its last renewal, and %d was granted", a.name, a.token,
+				a.earliestExpiry.Sub(b.grantedAt), b.token)
 		}
 	}
 }
 
-// checkLooks: a read sees whoever surely held all the while, and nobody older than who was known to
-// hold before. A sidecar's claim that a candidate leads may be behind one thing alone, that the
-// candidate gave it up through another sidecar.
-func (h *clientHistory) checkLooks() {
+// checkReads checks that a read returns the holder if one certainly held the lock throughout the read, and never
+// returns a holder older than one that was known to be granted before it. A health check may be stale only if the
+// candidate resigned through another sidecar.
+func (h *clientHistory) checkReads() {
 	names := h.byName()
-	kept := map[uint64]bool{} // tokens that their clients did not give up
+	kept := map[uint64]bool{} // tokens that their clients did not release
 	for _, g := range h.grants {
 		kept[g.token] = !g.released
 	}
-	for _, l := range h.looks {
+	for _, l := range h.reads {
 		for _, g := range names[l.name] {
 			switch {
-			case l.claim && (l.token >= g.token || !kept[l.token]):
-			case !l.claim && l.token != g.token && !g.from.After(l.sent) && g.until.After(l.got):
-				h.violate("%s: a read saw token %d while %d was held", l.name, l.token, g.token)
-			case l.token != 0 && l.token < g.token && g.from.Before(l.sent):
-				h.violate("%s: a read saw token %d after %d had been granted", l.name, l.token, g.token)
+			case l.healthCheck && (l.token >= g.token || !kept[l.token]):
+			case !l.healthCheck && l.token != g.token && !g.grantedAt.After(l.sent) && g.safeUntil.After(l.received):
+				h.addViolation("%s: a read saw token %d while %d was held", l.name, l.token, g.token)
+			case l.token != 0 && l.token < g.token && g.grantedAt.Before(l.sent):
+				h.addViolation("%s: a read saw token %d after %d had been granted", l.name, l.token, g.token)
 			}
 		}
 	}
 }
 
-// granted counts the grants until now. Clients may still be at work.
-func (h *clientHistory) granted() int {
+// grantCount returns the number of grants so far. It may be called while clients are running.
+func (h *clientHistory) grantCount() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.grants)
 }
 
-// handovers counts grants that followed another client's, and finds the worst delay with which an
-// abandoned lock went to one that was waiting for it.
+// handovers counts the grants that followed a grant to a different client. It also returns the longest delay between
+// the expiry of an abandoned lock and its grant to a waiter.
 func (h *clientHistory) handovers() (count int, latest time.Duration) {
 	for _, grants := range h.byName() {
 		for i := 1; i < len(grants); i++ {
@@ -169,16 +170,16 @@ func (h *clientHistory) handovers() (count int, latest time.Duration) {
 			if a.client != b.client {
 				count++
 			}
-			if !a.released && !b.plain && b.asked.Before(a.ends) {
-				latest = max(latest, b.from.Sub(a.ends))
+			if !a.released && !b.immediate && b.requestedAt.Before(a.latestExpiry) {
+				latest = max(latest, b.grantedAt.Sub(a.latestExpiry))
 			}
 		}
 	}
 	return count, latest
 }
 
-// kinds counts the grants by streams, and those in elections.
-func (h *clientHistory) kinds() (streams, elections int) {
+// countByKind counts the grants that were held by a stream and those that were for an election.
+func (h *clientHistory) countByKind() (streams, elections int) {
 	for _, g := range h.grants {
 		if g.streamed {
 			streams++

@@ -10,51 +10,51 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// roles are the two kinds of sidecar that may fail: what holds for one must hold for the other.
-func roles(g *chaos.Group) map[string]*chaos.Node {
+// nodesByRaftRole returns the Raft leader and one follower. The guarantees must hold whichever of them fails.
+func nodesByRaftRole(g *chaos.Group) map[string]*chaos.Node {
 	leader := g.Leader()
 	return map[string]*chaos.Node{"Raft leader": leader, "follower": g.Others(leader)[0]}
 }
 
-// eachRole runs a test against a group of its own for each role. Every day it is the Raft leader's
-// alone; -long adds the follower's.
-func eachRole(t *testing.T, start func(testing.TB) *chaos.Group, test func(*testing.T, *chaos.Group, *chaos.Node)) {
+// forEachRaftRole runs test once per role, each time on a new cluster. By default it tests only the Raft leader;
+// -long adds a follower.
+func forEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Group, test func(*testing.T, *chaos.Group, *chaos.Node)) {
 	t.Helper()
-	all := []string{"Raft leader"}
+	roleNames := []string{"Raft leader"}
 	if *long {
-		all = append(all, "follower")
+		roleNames = append(roleNames, "follower")
 	}
-	for _, role := range all {
+	for _, role := range roleNames {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
 			g := start(t)
-			test(t, g, roles(g)[role])
+			test(t, g, nodesByRaftRole(g)[role])
 		})
 	}
 }
 
-func ofThree(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3) }
+func startThreeNodes(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3) }
 
-func ofThreeLinked(t testing.TB) *chaos.Group { t.Helper(); return chaos.StartLinked(t, 3) }
+func startThreeLinkedNodes(t testing.TB) *chaos.Group { t.Helper(); return chaos.StartLinked(t, 3) }
 
-// lateBy is how long after the TTL a lease may end when a Raft leader is lost besides: 1 s by
-// contract, the time without a leader, and a busy machine.
-const lateBy = 6 * time.Second
+// maxExpiryDelay is how long after its TTL a lease may expire if the Raft leader also fails. It covers the guaranteed
+// 1 s, the time without a leader, and a busy machine.
+const maxExpiryDelay = 6 * time.Second
 
-// wantAfterDeadline checks that a grant came after the last deadline that the former holder was
-// told, and not too late.
-func wantAfterDeadline(t *testing.T, what string, told time.Time, granted time.Time) {
+// wantAfterDeadline checks that a grant came after the last deadline that the former holder received, but at most
+// maxExpiryDelay later.
+func wantAfterDeadline(t *testing.T, what string, deadline time.Time, granted time.Time) {
 	t.Helper()
-	switch late := granted.Sub(told); {
+	switch late := granted.Sub(deadline); {
 	case late < 0:
 		t.Errorf("%s: granted to another %s before the last deadline that its holder was told", what, -late)
-	case late > lateBy:
+	case late > maxExpiryDelay:
 		t.Errorf("%s: granted to another only %s after the last deadline that its holder was told", what, late)
 	}
 }
 
-// lastDeadline returns the deadline that follows from the last renewal. All frames after that mean
-// the same moment.
+// lastDeadline returns the deadline established by the last renewal. All frames after that renewal refer to the same
+// instant.
 func lastDeadline(frames []chaos.Frame) (last time.Time) {
 	for _, f := range frames {
 		if f.ValidFor == 0 {
@@ -67,13 +67,13 @@ func lastDeadline(frames []chaos.Frame) (last time.Time) {
 	return last
 }
 
-// TestHoldOfAKilledSidecarOutlivesIt kills the sidecar that three clients hold through. One stays
-// away: its lock is free at its TTL. Two go on through another sidecar, with their tokens. When one
-// of them closes, its lock is free at its TTL, for the first sidecar could hold it still; when the
-// other releases, its lock is free at once.
-func TestHoldOfAKilledSidecarOutlivesIt(t *testing.T) {
+// TestHold_SidecarKilled_LastsForTTLAndResumes kills a sidecar through which three clients hold locks. One client
+// does not reconnect, and its lock expires after the TTL. The other two resume on another sidecar and keep their
+// tokens. One of them closes its stream, and its lock is freed only after the TTL because the first sidecar might
+// still be holding it. The other releases, which frees its lock immediately.
+func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 	t.Parallel()
-	eachRole(t, ofThree, func(t *testing.T, g *chaos.Group, lost *chaos.Node) {
+	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Group, lost *chaos.Node) {
 		const ttl = 3 * time.Second
 		other, third := g.Others(lost)[0], g.Others(lost)[1]
 		type place struct {
@@ -86,7 +86,7 @@ func TestHoldOfAKilledSidecarOutlivesIt(t *testing.T) {
 		places := map[string]*place{"away": {}, "gone on": {}, "returned": {}}
 		i := 0
 		for name, p := range places {
-			p.path, p.lease = fmt.Sprint("/v1/locks/l", i), ownLease(i)
+			p.path, p.lease = fmt.Sprint("/v1/locks/l", i), testLeaseID(i)
 			i++
 			p.stream = lost.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).Begun(t)
 			p.held = p.stream.Await(10*time.Second, "held")
@@ -96,7 +96,7 @@ func TestHoldOfAKilledSidecarOutlivesIt(t *testing.T) {
 		lost.Kill()
 		for name, p := range places {
 			frames, err := p.stream.Ended(5 * time.Second)
-			if err == nil || has(frames, "lost") {
+			if err == nil || hasEvent(frames, "lost") {
 				t.Errorf("%s: the stream of a killed sidecar ended with %v after %v", name, err, frames)
 			}
 			p.before = append([]chaos.Frame{p.held}, frames...)
@@ -113,26 +113,26 @@ func TestHoldOfAKilledSidecarOutlivesIt(t *testing.T) {
 		}
 		goneOn, returned := resume("gone on"), resume("returned")
 		goneOn.Close()
-		next := places["away"].waiting.Await(ttl+2*lateBy, "held")
+		next := places["away"].waiting.Await(ttl+2*maxExpiryDelay, "held")
 		wantAfterDeadline(t, "nobody resumed it", lastDeadline(places["away"].before), next.At)
-		places["gone on"].waiting.Await(ttl+2*lateBy, "held")
+		places["gone on"].waiting.Await(ttl+2*maxExpiryDelay, "held")
 
 		lost.Start()
 		lost.AwaitReady()
-		// which opens its session, and ends that of its earlier run
+		// The first command opens the node's session and closes that of its previous incarnation.
 		lost.Post("/v1/locks/its-first-command", "ttl", "5m").Want(t, 201)
-		if f := returned.WantOpen().Drain(); has(f, "lost") || has(places["returned"].waiting.Drain(), "held") {
+		if f := returned.WantOpen().Drain(); hasEvent(f, "lost") || hasEvent(places["returned"].waiting.Drain(), "held") {
 			t.Fatalf("a resumed hold was lost: %v", f)
 		}
 		wantHolder(t, lost, places["returned"].path[len("/v1/locks/"):], "returned", places["returned"].held.Token)
-		term, released := groupTerm(g), time.Now()
+		term, released := highestTerm(g), time.Now()
 		other.Delete(places["returned"].path, "lease", places["returned"].lease).Want(t, 200)
-		next = places["returned"].waiting.Await(ttl+lateBy, "held")
-		wantSoon(t, g, term, released, next.At, "the grant after a resumed hold was released")
+		next = places["returned"].waiting.Await(ttl+maxExpiryDelay, "held")
+		wantPrompt(t, g, term, released, next.At, "the grant after a resumed hold was released")
 	})
 }
 
-func has(frames []chaos.Frame, event string) bool {
+func hasEvent(frames []chaos.Frame, event string) bool {
 	for _, f := range frames {
 		if f.Event == event {
 			return true
@@ -141,8 +141,8 @@ func has(frames []chaos.Frame, event string) bool {
 	return false
 }
 
-// TestDrain_MajorityHasGone_Ends stops all sidecars, of which one has a client that holds a lock.
-func TestDrain_MajorityHasGone_Ends(t *testing.T) {
+// TestDrain_QuorumLost_Exits stops all sidecars while a client holds a lock through one of them.
+func TestDrain_QuorumLost_Exits(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--drain-timeout", "10m")
 	last := g.Nodes[2]
@@ -157,19 +157,18 @@ func TestDrain_MajorityHasGone_Ends(t *testing.T) {
 	}
 }
 
-// TestDrainingSidecarLeavesItsHoldsAlone stops a sidecar in order while a client works under a hold
-// of it.
-func TestDrainingSidecarLeavesItsHoldsAlone(t *testing.T) {
+// TestDrain_OpenHolds_AreNotReleased gracefully stops a sidecar while a client holds a lock through it.
+func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 	t.Parallel()
 	start := func(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "2s") }
-	eachRole(t, start, func(t *testing.T, g *chaos.Group, stops *chaos.Node) {
+	forEachRaftRole(t, start, func(t *testing.T, g *chaos.Group, stops *chaos.Node) {
 		const ttl = 8 * time.Second
-		path, lease := "/v1/locks/job", ownLease(1)
+		path, lease := "/v1/locks/job", testLeaseID(1)
 		other, third := g.Others(stops)[0], g.Others(stops)[1]
 		hold := stops.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).Begun(t)
 		held := hold.Await(10*time.Second, "held")
-		queued := stops.Hold("/v1/locks/other", "ttl", ttl.String(), "lease", ownLease(2))
-		third.Post("/v1/locks/other", "ttl", "5m", "lease", ownLease(3))
+		queued := stops.Hold("/v1/locks/other", "ttl", ttl.String(), "lease", testLeaseID(2))
+		third.Post("/v1/locks/other", "ttl", "5m", "lease", testLeaseID(3))
 		queued.Begun(t)
 		waiting := third.Hold(path, "ttl", "60s", "owner", "next").Begun(t)
 		waiting.Await(10*time.Second, "queued")
@@ -188,7 +187,7 @@ func TestDrainingSidecarLeavesItsHoldsAlone(t *testing.T) {
 		if took := time.Since(asked); took < 2*time.Second {
 			t.Errorf("the stream of a holder ended %s after the sidecar was told to stop, before its drain timeout", took)
 		}
-		if has(frames, "lost") || has(frames, "jeopardy") {
+		if hasEvent(frames, "lost") || hasEvent(frames, "jeopardy") {
 			t.Errorf("a stopping sidecar alarmed its holder: %v", frames)
 		}
 		if last := lastDeadline(append([]chaos.Frame{held}, frames...)); !last.After(time.Now()) {
@@ -201,12 +200,12 @@ func TestDrainingSidecarLeavesItsHoldsAlone(t *testing.T) {
 		if code := stops.Wait(); code != 0 {
 			t.Errorf("exit code %d, want 0", code)
 		}
-		if has(waiting.Drain(), "held") {
+		if hasEvent(waiting.Drain(), "held") {
 			t.Fatal("granted to another while it was held")
 		}
 		wantHolder(t, other, "job", "worker", held.Token)
-		term, closed := groupTerm(g), time.Now()
+		term, closed := highestTerm(g), time.Now()
 		again.Close()
-		wantSoon(t, g, term, closed, waiting.Await(ttl+lateBy, "held").At, "the grant after a hold that had moved was closed")
+		wantPrompt(t, g, term, closed, waiting.Await(ttl+maxExpiryDelay, "held").At, "the grant after a hold that had moved was closed")
 	})
 }

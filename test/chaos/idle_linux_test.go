@@ -9,16 +9,16 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestIdleSidecar_SeldomWakesUp: a sidecar runs beside each copy of an application, so nothing in
-// it may poll often.
-func TestIdleSidecar_SeldomWakesUp(t *testing.T) {
+// TestIdleSidecar_RarelyWakesUp checks that nothing polls frequently, which matters because every application
+// instance has its own sidecar.
+func TestIdleSidecar_RarelyWakesUp(t *testing.T) {
 	t.Parallel()
-	const rest, most = 3 * time.Second, 150 // a second
+	const rest, most = 3 * time.Second, 150 // most is in wake-ups per second
 	n := chaos.Start(t, 1).Nodes[0]
 	n.AwaitReady()
-	pause(t.Context(), rest) // it has just started
+	sleep(t.Context(), rest) // let startup activity die down
 	before := n.WakeUps()
-	pause(t.Context(), rest)
+	sleep(t.Context(), rest)
 	each := float64(n.WakeUps()-before) / rest.Seconds()
 	t.Logf("%.0f wake-ups a second", each)
 	if each > most {
@@ -26,8 +26,8 @@ func TestIdleSidecar_SeldomWakesUp(t *testing.T) {
 	}
 }
 
-// Late timers save a lightly loaded sidecar a fifth of its CPU time.
-func TestServe_Started_AllowsLateTimers(t *testing.T) {
+// Timer slack saves a lightly loaded sidecar a fifth of its CPU time.
+func TestServe_Started_SetsTimerSlack(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	n.AwaitReady()

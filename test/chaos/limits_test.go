@@ -9,9 +9,9 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestLimits_ChangedByFollower_HoldAfterRestart changes the limits through a sidecar that is not the Raft
-// leader. Locks with shorter TTLs stay, and restarted sidecars ignore their own flags.
-func TestLimits_ChangedByFollower_HoldAfterRestart(t *testing.T) {
+// TestLimits_ChangedViaFollower_SurviveRestart changes the limits through a follower. Existing leases with shorter
+// TTLs remain valid, and restarted nodes use the replicated limits instead of their own flags.
+func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--max-leases", "500")
 	follower := g.Others(g.Leader())[0]

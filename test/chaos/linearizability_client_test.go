@@ -66,7 +66,7 @@ func (c *modelClient) run(ctx context.Context) {
 			view.update(name, req, resp)
 			views[name] = view
 		}
-		pause(ctx, time.Duration(c.rng.IntN(16))*time.Millisecond)
+		sleep(ctx, time.Duration(c.rng.IntN(16))*time.Millisecond)
 	}
 }
 

@@ -30,7 +30,7 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 	t.Logf("seed %d", seed)
 	cluster := chaos.StartLinked(t, 3, "--drain-timeout", "1s")
 	log := newOperationLog()
-	firstTerm := term(t, cluster)
+	firstTerm := leaderTerm(t, cluster)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
@@ -42,11 +42,11 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 			rng: mathrand.New(mathrand.NewPCG(seed, uint64(id))), readOnly: id < len(cluster.Nodes)}
 		clients.Go(func() { c.run(ctx) })
 	}
-	f := &faults{t: t, group: cluster, rng: mathrand.New(mathrand.NewPCG(seed, 1<<32)), done: map[string]int{}}
+	f := &nemesis{t: t, cluster: cluster, rng: mathrand.New(mathrand.NewPCG(seed, 1<<32)), counts: map[string]int{}}
 	injectRequiredFaults(ctx, f)
 	// On a busy machine, the clients get up to a minute of extra time to reach the minimum counts.
-	for log.elapsed() < *chaosFor || len(log.shortfalls()) > 0 && log.elapsed() < *chaosFor+time.Minute {
-		f.one(ctx)
+	for log.elapsed() < *chaosDuration || len(log.shortfalls()) > 0 && log.elapsed() < *chaosDuration+time.Minute {
+		f.injectOne(ctx)
 	}
 	cancel()
 	clients.Wait()
@@ -56,15 +56,15 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 		reader.mustRead(name)
 	}
 
-	elections := term(t, cluster) - firstTerm
+	elections := leaderTerm(t, cluster) - firstTerm
 	t.Logf("operations: %v", log.counts)
-	t.Logf("%d faults, %d elections: %v", f.total(), elections, f.done)
+	t.Logf("%d faults, %d elections: %v", f.total(), elections, f.counts)
 	checkLinearizable(t, log)
 	checkOrderAcrossNames(t, log)
 	for _, shortfall := range log.shortfalls() {
 		t.Error(shortfall)
 	}
-	if want := max(len(requiredFaults), int(chaosFor.Seconds())/10); f.total() < want {
+	if want := max(len(requiredFaults), int(chaosDuration.Seconds())/10); f.total() < want {
 		t.Errorf("injected %d faults, want at least %d", f.total(), want)
 	}
 	if elections < 2 {
@@ -77,17 +77,17 @@ var requiredFaults = []string{
 	"kill the Raft leader", "kill all", "pause the Raft leader for long", "stop any in order", "isolate the Raft leader",
 }
 
-func injectRequiredFaults(ctx context.Context, f *faults) {
+func injectRequiredFaults(ctx context.Context, f *nemesis) {
 	for _, i := range f.rng.Perm(len(requiredFaults)) {
-		pause(ctx, f.between(500*time.Millisecond, time.Second))
-		name, available := requiredFaults[i], append(f.toProcesses(ctx), f.toLinks(ctx)...)
-		at := slices.IndexFunc(available, func(k kind) bool { return k.name == name })
+		sleep(ctx, f.randomDuration(500*time.Millisecond, time.Second))
+		name, available := requiredFaults[i], append(f.processFaults(ctx), f.networkFaults(ctx)...)
+		at := slices.IndexFunc(available, func(k faultKind) bool { return k.name == name })
 		if at < 0 {
 			f.t.Fatalf("there is no fault named %q", name)
 		}
-		available[at].do()
-		f.done[name]++
-		f.group.AwaitReady()
+		available[at].inject()
+		f.counts[name]++
+		f.cluster.AwaitReady()
 	}
 }
 
@@ -193,7 +193,7 @@ func (l *operationLog) shortfalls() (found []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(minimumCounts)) {
-		if want := minimumCounts[key] * max(1, int(*chaosFor/(20*time.Second))); l.counts[key] < want {
+		if want := minimumCounts[key] * max(1, int(*chaosDuration/(20*time.Second))); l.counts[key] < want {
 			found = append(found, fmt.Sprintf("recorded %d operations of type %s, want at least %d", l.counts[key], key, want))
 		}
 	}

@@ -13,11 +13,12 @@ import (
 	"time"
 )
 
-// Links are the connections among the sidecars of a group that was started with [StartLinked]. A
-// link is directed: the link from a to b carries the connections that a dials, in both directions.
-// A cut of that link leaves the connections that b dials. Each method takes effect at once, on open
-// and on new connections, until it is undone. Nodes are given by name. Links are safe for
-// concurrent use.
+// Links controls the network between the nodes of a cluster that was started with [StartLinked]. Nodes are identified
+// by name.
+//
+// Links are directed: the link from a to b carries both directions of the connections that a dials, so cutting it
+// does not affect the connections that b dials. A fault takes effect immediately, on both open and new connections,
+// and lasts until it is healed. Links is safe for concurrent use.
 type Links struct {
 	mu    sync.Mutex
 	names []string
@@ -26,11 +27,11 @@ type Links struct {
 
 type link struct{ from, to string }
 
-// Cut holds back every byte on a link, as a network that loses packets does. Connections stay open.
-// New ones are accepted and get no answer.
+// Cut stalls all traffic on a link to simulate packet loss. Connections stay open, and new ones are accepted but get
+// no response.
 func (l *Links) Cut(from, to string) { l.gate(from, to).set(func(g *gate) { g.cut = true }) }
 
-// Heal undoes Cut and Delay on a link. The bytes that were held back arrive.
+// Heal undoes Cut and Delay on a link. The stalled bytes are delivered.
 func (l *Links) Heal(from, to string) {
 	l.gate(from, to).set(func(g *gate) { g.cut, g.delay = false, 0 })
 }
@@ -44,10 +45,10 @@ func (l *Links) Delay(from, to string, by time.Duration) {
 func (l *Links) Reset(from, to string) { l.gate(from, to).reset() }
 
 // Isolate cuts every link from and to a node.
-func (l *Links) Isolate(node string) { l.around(node, l.Cut) }
+func (l *Links) Isolate(node string) { l.forEachLink(node, l.Cut) }
 
-func (l *Links) around(node string, do func(from, to string)) {
-	for _, other := range l.all() {
+func (l *Links) forEachLink(node string, do func(from, to string)) {
+	for _, other := range l.nodeNames() {
 		if other != node {
 			do(node, other)
 			do(other, node)
@@ -57,24 +58,24 @@ func (l *Links) around(node string, do func(from, to string)) {
 
 // HealAll heals every link.
 func (l *Links) HealAll() {
-	for _, from := range l.all() {
-		l.around(from, l.Heal)
+	for _, from := range l.nodeNames() {
+		l.forEachLink(from, l.Heal)
 	}
 }
 
-func (l *Links) all() []string {
+func (l *Links) nodeNames() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.names)
 }
 
-// cover puts a proxy in front of a node's peer port. n.Peer, which the node advertises and the
-// others join, becomes the address of the proxy.
-func (l *Links) cover(n *Node) {
+// addNode puts a proxy in front of a node's peer port and creates the node's links. It sets n.Peer, which the node
+// advertises and other nodes join, to the address of the proxy.
+func (l *Links) addNode(n *Node) {
 	n.t.Helper()
-	n.proxy = startProxy(n.t, n.Peer, func(c net.Conn) (*gate, []byte, error) { return l.whoDials(c, n.Name) })
+	n.proxy = startProxy(n.t, n.Peer, func(c net.Conn) (*gate, []byte, error) { return l.identifyLink(c, n.Name) })
 	n.Peer = n.proxy.address
-	l.mu.Lock() // proxies that run already use the map
+	l.mu.Lock() // running proxies read the map
 	defer l.mu.Unlock()
 	for _, other := range l.names {
 		l.gates[link{n.Name, other}], l.gates[link{other, n.Name}] = newGate(), newGate()
@@ -93,7 +94,7 @@ func (l *Links) gate(from, to string) *gate {
 	return g
 }
 
-// StartLinked is Start for a group whose links can be cut.
+// StartLinked is like Start, but routes peer traffic through [Links] so that the test can inject network faults.
 func StartLinked(t testing.TB, size int, extra ...string) *Group {
 	t.Helper()
 	g := PlanLinked(t, size, extra...)
@@ -101,7 +102,7 @@ func StartLinked(t testing.TB, size int, extra ...string) *Group {
 	return g
 }
 
-// PlanLinked is StartLinked, but starts no process.
+// PlanLinked is like StartLinked, but does not start any process.
 func PlanLinked(t testing.TB, size int, extra ...string) *Group {
 	t.Helper()
 	g := Empty(t)
@@ -110,19 +111,19 @@ func PlanLinked(t testing.TB, size int, extra ...string) *Group {
 	return g
 }
 
-// maxHello is the maximum size of the JSON object in a sidecar's first frame, which identifies the
-// sidecar. The frame begins with the size, in 4 bytes.
-const maxHello = 64 << 10
+// maxHelloBytes is the maximum size of the JSON object in the first frame of a peer connection, which identifies the
+// dialing node. The frame has a 4-byte length prefix.
+const maxHelloBytes = 64 << 10
 
-// whoDials reads the first frame of a connection to a node. It returns the gate of the connection's
-// link, and the bytes that it has read.
-func (l *Links) whoDials(c net.Conn, to string) (*gate, []byte, error) {
+// identifyLink reads the first frame of a connection to the node named to. It returns the gate of the connection's
+// link and the bytes that it consumed.
+func (l *Links) identifyLink(c net.Conn, to string) (*gate, []byte, error) {
 	head := make([]byte, 4)
 	if _, err := io.ReadFull(c, head); err != nil {
 		return nil, nil, err
 	}
 	size := encoding.BigEndian.Uint32(head)
-	if size > maxHello {
+	if size > maxHelloBytes {
 		return nil, nil, fmt.Errorf("a hello of %d bytes", size)
 	}
 	body := make([]byte, size)
@@ -135,7 +136,7 @@ func (l *Links) whoDials(c net.Conn, to string) (*gate, []byte, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	from := cmp.Or(hello.Via, hello.Name) // Via relays the connection, and has dialed
+	from := cmp.Or(hello.Via, hello.Name) // a relayed connection is dialed by Via
 	g := l.gates[link{from, to}]
 	if g == nil {
 		return nil, nil, fmt.Errorf("%q is no node of this group", from)

@@ -15,9 +15,9 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestWaiter_CutOffByLoadBalancer_KeepsPlace closes the connection of the first of two waiters. Its client
-// repeats the call with the same lease through another sidecar.
-func TestWaiter_CutOffByLoadBalancer_KeepsPlace(t *testing.T) {
+// TestWaiter_DisconnectedByLoadBalancer_KeepsPosition closes the connection of the first of two waiters. Its client
+// retries with the same lease through another sidecar.
+func TestWaiter_DisconnectedByLoadBalancer_KeepsPosition(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	for name, path := range map[string]string{"plain": "", "stream": "/hold"} {

@@ -12,9 +12,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// fullPipe makes a pipe for a node's log that is full, and that nobody reads. It returns the
-// reader's end.
-func fullPipe(t *testing.T, n *chaos.Node) *os.File {
+// logToFullPipe redirects the node's log to a full pipe that is never read. It returns the read end.
+func logToFullPipe(t *testing.T, n *chaos.Node) *os.File {
 	t.Helper()
 	path := filepath.Join(filepath.Dir(n.Dir), n.Name+".pipe")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
@@ -34,25 +33,25 @@ func fullPipe(t *testing.T, n *chaos.Node) *os.File {
 	return os.NewFile(uintptr(fd), path)
 }
 
-// A log collector that hangs fills the pipe of each sidecar's log, the Raft leader's among them.
-func TestLog_NobodyReads_ServiceGoesOn(t *testing.T) {
+// A hung log collector leaves the log pipe of every node full, including that of the Raft leader.
+func TestLog_PipeFull_DoesNotBlockService(t *testing.T) {
 	t.Parallel()
 	g := chaos.Plan(t, 3)
 	var pipes []*os.File
 	for _, n := range g.Nodes {
-		pipes = append(pipes, fullPipe(t, n))
+		pipes = append(pipes, logToFullPipe(t, n))
 		n.Start()
 	}
 	g.AwaitReady()
 	follower := g.Others(g.Leader())[0]
 	follower.Terminate()
-	wantStopped(t, follower)
+	wantCleanExit(t, follower)
 	follower.Start()
 	follower.AwaitReady()
 	for _, n := range g.Nodes {
 		n.Post("/v1/locks/"+n.Name, "ttl", "1h").Want(t, 201)
 	}
-	for _, p := range pipes { // now the reader has gone for good
+	for _, p := range pipes { // now the collector has exited
 		p.Close()
 	}
 	for _, n := range g.Nodes {

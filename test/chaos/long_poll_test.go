@@ -12,7 +12,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-func wantIn(t *testing.T, what string, c <-chan chaos.Answer, within time.Duration) chaos.Answer {
+func awaitResponse(t *testing.T, what string, c <-chan chaos.Answer, within time.Duration) chaos.Answer {
 	t.Helper()
 	select {
 	case a := <-c:
@@ -23,9 +23,9 @@ func wantIn(t *testing.T, what string, c <-chan chaos.Answer, within time.Durati
 	return chaos.Answer{}
 }
 
-// standBy renews a candidacy with a wait, and returns when that has been applied: the value that it
-// sets is there for all to see.
-func standBy(t *testing.T, n *chaos.Node, path, lease, value string) <-chan chaos.Answer {
+// startStandbyWait sends a candidate's renewal with a wait. It returns once the renewal has been applied, which it
+// detects by the value that the renewal sets.
+func startStandbyWait(t *testing.T, n *chaos.Node, path, lease, value string) <-chan chaos.Answer {
 	t.Helper()
 	c := n.AskOnceSent("PUT", path, "lease", lease, "wait", "40s", "value", value)
 	chaos.Until(t, 15*time.Second, "the standby's value "+value, func() error {
@@ -40,9 +40,9 @@ func standBy(t *testing.T, n *chaos.Node, path, lease, value string) <-chan chao
 	return c
 }
 
-// TestStandbyThatRenewsWithAWaitHearsAtOnceThatItLeads: through any sidecar, and also when the Raft
-// leader is lost while it waits.
-func TestStandbyThatRenewsWithAWaitHearsAtOnceThatItLeads(t *testing.T) {
+// TestLongPoll_StandbyElected_ReturnsImmediately checks that a waiting standby learns promptly that it has been
+// elected, through any sidecar and across a Raft failover.
+func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	path := "/v1/elections/chief"
@@ -53,23 +53,23 @@ func TestStandbyThatRenewsWithAWaitHearsAtOnceThatItLeads(t *testing.T) {
 		if standby.State != "standby" || standby.Position != 1 {
 			t.Fatalf("%+v", standby)
 		}
-		waits := standBy(t, n, path, standby.Lease, name)
+		waits := startStandbyWait(t, n, path, standby.Lease, name)
 		select {
 		case a := <-waits:
 			t.Fatalf("answered before anything changed: %s", a)
 		case <-time.After(200 * time.Millisecond):
 		}
-		term, from := groupTerm(g), time.Now()
+		term, from := highestTerm(g), time.Now()
 		g.Nodes[(i+1)%3].Delete(path, "lease", leads.Lease).Want(t, 200)
-		a := wantIn(t, "the standby", waits, 10*time.Second).Want(t, 200)
-		wantSoon(t, g, term, from, a.Got, "the word to a standby that it leads")
+		a := awaitResponse(t, "the standby", waits, 10*time.Second).Want(t, 200)
+		wantPrompt(t, g, term, from, a.Got, "the word to a standby that it leads")
 		if a.Body.State != "leading" || a.Body.Token <= leads.Token || a.Body.ValidFor <= 0 {
 			t.Fatalf("%s", a)
 		}
 		leads = a.Body
 		n.Head("/health/leader/chief").Want(t, 200)
 		for _, other := range g.Others(n) {
-			// One that renewed for the last leader hears of its end when its replica does.
+			// A sidecar that renewed for the previous leader learns of the resignation when its replica applies it.
 			chaos.Until(t, 5*time.Second, other.Name+" to say that none of its candidates leads", func() error {
 				if a := other.Get("/health/leader/chief"); a.Status != 503 || a.Body.Code != "not_leading" {
 					return fmt.Errorf("%s", a)
@@ -80,39 +80,39 @@ func TestStandbyThatRenewsWithAWaitHearsAtOnceThatItLeads(t *testing.T) {
 		g.Nodes[(i+2)%3].Put(path, "lease", leads.Lease).Want(t, 200)
 	}
 
-	// A wait that is over is answered as well. It was longer than the TTL: the sidecar keeps the lease
-	// while its caller waits.
+	// A wait that times out also gets a response. It is longer than the TTL here, because the sidecar keeps the lease
+	// alive while the caller waits.
 	brief := g.Nodes[1].Post(path, "ttl", "1s", "owner", "brief").Want(t, 201).Body
 	a := g.Nodes[1].Put(path, "lease", brief.Lease, "wait", "2500ms").Want(t, 200)
 	if took := a.Got.Sub(a.Sent); a.Body.State != "standby" || took < 2500*time.Millisecond {
 		t.Errorf("after %s: %s", took, a)
 	}
-	g.Nodes[2].Delete(path, "lease", brief.Lease) // or it has ended by itself
+	g.Nodes[2].Delete(path, "lease", brief.Lease) // it may already have expired
 
 	leader := g.Leader()
 	follower, third := g.Others(leader)[0], g.Others(leader)[1]
 	standby := follower.Post(path, "ttl", "5m", "owner", "last").Want(t, 201).Body
-	waits := standBy(t, follower, path, standby.Lease, "last")
+	waits := startStandbyWait(t, follower, path, standby.Lease, "last")
 	leader.Kill()
 	resigned := third.Delete(path, "lease", leads.Lease).Want(t, 200)
-	a = wantIn(t, "the standby, after a change of Raft leader", waits, 20*time.Second).Want(t, 200)
+	a = awaitResponse(t, "the standby, after a change of Raft leader", waits, 20*time.Second).Want(t, 200)
 	if a.Body.State != "leading" || a.Got.Sub(resigned.Got) > time.Second {
 		t.Errorf("%s after the election was free: %s", a.Got.Sub(resigned.Got), a)
 	}
 }
 
-// poll follows a name by its index, through one sidecar after another.
-type poll struct {
+// longPollResult is what a client observed while long-polling a lock through one sidecar after another.
+type longPollResult struct {
 	owners []string // of the holders seen, in order
 	err    error
 }
 
-func follow(ctx context.Context, g *chaos.Group, path string, first int, last string) (p poll) {
+func followByIndex(ctx context.Context, g *chaos.Group, path string, first int, last string) (p longPollResult) {
 	index := uint64(0)
 	for i := first; ctx.Err() == nil; i++ {
 		a := g.Nodes[i%len(g.Nodes)].Ask(ctx, "GET", path, "index", fmt.Sprint(index), "wait", "20s")
 		if a.Status != 200 {
-			pause(ctx, 20*time.Millisecond)
+			sleep(ctx, 20*time.Millisecond)
 			continue
 		}
 		if a.Body.Index < index {
@@ -135,14 +135,14 @@ func follow(ctx context.Context, g *chaos.Group, path string, first int, last st
 	return p
 }
 
-// TestLongPollsMissNoChangeThroughAnySidecar: who asks again with the index of the last answer sees
-// what is there now, at once, whichever sidecar is asked and whoever is Raft leader.
-func TestLongPollsMissNoChangeThroughAnySidecar(t *testing.T) {
+// TestLongPoll_AnySidecar_MissesNoChange checks that a client that polls with the index of its last response promptly
+// sees the current state, regardless of which sidecar it uses and which node is the Raft leader.
+func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	path := "/v1/locks/job"
 
-	// One change wakes all; a renewal none.
+	// A change wakes all long polls, and a renewal wakes none.
 	held := g.Nodes[0].Post(path, "ttl", "5m", "owner", "o0").Want(t, 201).Body
 	now := g.Nodes[0].Get(path).Want(t, 200).Body.Index
 	var polls []<-chan chaos.Answer
@@ -155,11 +155,11 @@ func TestLongPollsMissNoChangeThroughAnySidecar(t *testing.T) {
 		t.Errorf("a renewal is no change: %s", a)
 	case <-time.After(300 * time.Millisecond):
 	}
-	term, from := groupTerm(g), time.Now()
+	term, from := highestTerm(g), time.Now()
 	g.Nodes[2].Delete(path, "lease", held.Lease).Want(t, 200)
 	for i, c := range polls {
-		a := wantIn(t, "a long poll", c, 10*time.Second).Want(t, 200)
-		wantSoon(t, g, term, from, a.Got, "the answer to a long poll at "+g.Nodes[i].Name)
+		a := awaitResponse(t, "a long poll", c, 10*time.Second).Want(t, 200)
+		wantPrompt(t, g, term, from, a.Got, "the answer to a long poll at "+g.Nodes[i].Name)
 		if a.Body.State != "free" || a.Body.Index <= now {
 			t.Errorf("%s", a)
 		}
@@ -170,14 +170,14 @@ func TestLongPollsMissNoChangeThroughAnySidecar(t *testing.T) {
 		t.Errorf("a wait that was over: %s", a)
 	}
 
-	// Followers of the index go from sidecar to sidecar, and see where it ends.
+	// Clients that switch sidecars on every poll still see the final holder.
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
 	defer cancel()
-	results := make(chan poll)
+	results := make(chan longPollResult)
 	const followers, changes = 6, 30
 	last := fmt.Sprint("o", changes)
 	for i := range followers {
-		go func() { results <- follow(ctx, g, path, i, last) }()
+		go func() { results <- followByIndex(ctx, g, path, i, last) }()
 	}
 	leader := g.Leader()
 	alive := g.Others(leader)

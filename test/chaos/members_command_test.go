@@ -11,9 +11,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestMembersAreShownAndRemovedByTheCommands: the ones of the command line, with a real group
-// behind them.
-func TestMembersAreShownAndRemovedByTheCommands(t *testing.T) {
+// TestCLI_MembersAndRemove_ManageRealCluster runs the members and remove commands against a real cluster.
+func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--spares", "0", "--zone", "here")
 	leader := g.Leader()
@@ -41,7 +40,7 @@ func TestMembersAreShownAndRemovedByTheCommands(t *testing.T) {
 	})
 	want(remove(leader.Name), 1, "no_majority_left", "nothing was done")
 	want(remove(lost.Name), 0, lost.Name+" (", "is out of the group")
-	want(remove(lost.Name), 1, "nothing was done") // the sidecar may hear of it a little later
+	want(remove(lost.Name), 1, "nothing was done") // the node may learn of the removal slightly later
 	want(remove(leader.Name), 0, "While its sidecar runs, it is an agent")
 	want(remove(stays.Name), 1, "last_voter")
 	chaos.Until(t, 20*time.Second, stays.Name+" to lead alone", func() error {

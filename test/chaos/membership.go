@@ -13,10 +13,10 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// drainsFor has the drain timeout of every sidecar, unless a test gives another one.
-var drainsFor = []string{"--drain-timeout", "10s"}
+// defaultDrainArgs sets the drain timeout of every node, unless a test overrides it.
+var defaultDrainArgs = []string{"--drain-timeout", "10s"}
 
-// Empty returns a group without any sidecar, for tests that add them one by one.
+// Empty returns a cluster with no nodes, for tests that add them one by one.
 func Empty(t testing.TB) *Group {
 	t.Helper()
 	if Binary() == "" {
@@ -25,46 +25,45 @@ func Empty(t testing.TB) *Group {
 	return &Group{t: t, root: ShortDir(t)}
 }
 
-// end kills the remaining processes of the group, and prints the logs if the test has failed. Add
-// registers it after the node's proxy, so that it runs before the proxy ends. The logs then have no
-// errors about the end of a proxy.
-func (g *Group) end() {
+// cleanup kills the cluster's remaining processes and prints their logs if the test has failed. Add registers it
+// after the node's proxy, so it runs before the proxy is closed. This keeps errors caused by closing the proxy out of
+// the logs.
+func (g *Group) cleanup() {
 	for _, n := range g.Nodes {
-		n.end()
+		n.cleanup()
 	}
-	if g.t.Failed() && !g.ended {
+	if g.t.Failed() && !g.cleanedUp {
 		for _, n := range g.Nodes {
 			n.showLog()
 		}
 	}
-	g.ended = true
+	g.cleanedUp = true
 }
 
-// Add creates a further sidecar with its own directory and addresses, and starts no process. args
-// say which group it joins. Several nodes may have the same name, as nodes that replace each other
-// do.
+// Add creates a node with its own data directory and addresses, but does not start it. args determine which cluster
+// it joins. Several nodes may have the same name, as when one replaces another.
 func (g *Group) Add(name string, args ...string) *Node {
 	g.t.Helper()
-	own := fmt.Sprint(name, "-", len(g.Nodes))
-	n := &Node{Name: name, t: g.t, args: slices.Concat(drainsFor, args),
-		Dir: filepath.Join(g.root, own), log: filepath.Join(g.root, own+".log")}
-	n.settle()
+	dirName := fmt.Sprint(name, "-", len(g.Nodes))
+	n := &Node{Name: name, t: g.t, args: slices.Concat(defaultDrainArgs, args),
+		Dir: filepath.Join(g.root, dirName), log: filepath.Join(g.root, dirName+".log")}
+	n.assignAddresses()
 	if g.Links != nil {
-		g.Links.cover(n)
+		g.Links.addNode(n)
 	}
 	g.Nodes = append(g.Nodes, n)
-	g.t.Cleanup(g.end)
+	g.t.Cleanup(g.cleanup)
 	return n
 }
 
-// settle gives the node free addresses.
-func (n *Node) settle() {
+// assignAddresses gives the node free API and peer addresses.
+func (n *Node) assignAddresses() {
 	n.t.Helper()
 	addrs := FreeAddresses(n.t, 2)
 	n.API, n.Peer = addrs[0], addrs[1]
 }
 
-// Join returns the arguments that name nodes to join. They are valid until one of the nodes moves.
+// Join returns the --join arguments for the given nodes. They are valid until one of the nodes changes its address.
 func Join(nodes ...*Node) (args []string) {
 	for _, n := range nodes {
 		args = append(args, "--join", n.Peer)
@@ -72,10 +71,10 @@ func Join(nodes ...*Node) (args []string) {
 	return args
 }
 
-// Tell replaces the node's arguments from its next start on.
-func (n *Node) Tell(args ...string) { n.args = slices.Concat(drainsFor, args) }
+// Tell replaces the node's arguments. The change takes effect on the next start.
+func (n *Node) Tell(args ...string) { n.args = slices.Concat(defaultDrainArgs, args) }
 
-// Wipe removes the data of a node that does not run, as a new disk does.
+// Wipe removes the data directory of a stopped node to simulate a replaced disk.
 func (n *Node) Wipe() {
 	n.t.Helper()
 	n.wantStopped()
@@ -91,8 +90,7 @@ func (n *Node) wantStopped() {
 	}
 }
 
-// CopyTo copies a node's data into another directory. The node must not write meanwhile: it is
-// stopped, or paused.
+// CopyTo copies the node's data to dir. The node must be stopped or paused so that it does not write during the copy.
 func (n *Node) CopyTo(dir string) {
 	n.t.Helper()
 	if n.Answers() {
@@ -132,22 +130,22 @@ func copyFiles(from, to string) error {
 	})
 }
 
-// Moved returns a stopped node with new addresses and, in a group with links, without links. Its
-// name, its data and its arguments are the same. It takes the place of the old node in the group.
-// Do not start the old node again.
+// Moved replaces the stopped node n with a node that has the same name, data and arguments but new addresses, and
+// returns the replacement without starting it. The replacement has no proxy, even if the cluster uses Links. Do not
+// start n again.
 func (g *Group) Moved(n *Node) *Node {
 	g.t.Helper()
 	n.wantStopped()
-	moved := &Node{Name: n.Name, Dir: n.Dir, Program: n.Program, t: n.t, args: n.args, log: n.log, process: n.current()}
-	moved.settle()
+	moved := &Node{Name: n.Name, Dir: n.Dir, Program: n.Program, t: n.t, args: n.args, log: n.log, process: n.lastProcess()}
+	moved.assignAddresses()
 	g.Nodes[slices.Index(g.Nodes, n)] = moved
 	return moved
 }
 
-// Roles lists the names of a group's sidecars by role, sorted, as one sidecar sees them.
+// Roles holds the sorted names of a cluster's nodes by role, as seen by one node.
 type Roles struct {
 	Voters, Spares, Agents []string
-	Ill                    []string // those that are not healthy
+	Ill                    []string // unhealthy nodes
 	Tolerance              int
 }
 
@@ -156,7 +154,7 @@ func (r Roles) String() string {
 		r.Agents, r.Ill, r.Tolerance)
 }
 
-// Roles returns the roles as the node sees them; the zero Roles if it does not answer.
+// Roles returns the roles as the node sees them, or the zero Roles if the node does not respond.
 func (n *Node) Roles() (r Roles) {
 	n.t.Helper()
 	a := n.probe("/v1/cluster")
@@ -180,7 +178,7 @@ func (n *Node) Roles() (r Roles) {
 	return r
 }
 
-// Members returns the node's list of the group; nil if it does not answer.
+// Members returns the node's list of cluster members, or nil if the node does not respond.
 func (n *Node) Members() []api.Member {
 	n.t.Helper()
 	return n.probe("/v1/cluster").Body.Members

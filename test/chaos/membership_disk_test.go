@@ -9,14 +9,13 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestGroupThatIsStoppedAtOnceAndLosesADiskForgetsNothing kills all sidecars of a group at once,
-// takes one's disk away, and starts all again, the one without a disk first. Of a group with spares
-// each kind loses its disk once.
-func TestGroupThatIsStoppedAtOnceAndLosesADiskForgetsNothing(t *testing.T) {
+// TestMembership_AllKilledAndDiskLost_KeepsState kills all nodes, wipes one node's disk, and restarts them, beginning
+// with the wiped node. With -long, the cluster has non-voters, and a node of each role loses its disk in turn.
+func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
 	t.Parallel()
-	size, full, kinds := 3, want{voters: 3}, []string{"leader"}
+	size, full, kinds := 3, roleCounts{voters: 3}, []string{"leader"}
 	if *long {
-		size, full, kinds = 5, want{3, 2, 0}, []string{"leader", "voter", "spare", "leader"}
+		size, full, kinds = 5, roleCounts{3, 2, 0}, []string{"leader", "voter", "spare", "leader"}
 	}
 	g := chaos.Empty(t)
 	for _, name := range chaos.Numbered("n", size) {
@@ -28,16 +27,16 @@ func TestGroupThatIsStoppedAtOnceAndLosesADiskForgetsNothing(t *testing.T) {
 	}
 	g.AwaitReady()
 	awaitRoles(t, full, g.Nodes...)
-	told := tell(t, g.Nodes[0])
+	state := seedState(t, g.Nodes[0])
 	id := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.ID
 	tr := startTraffic(t, g.Nodes...)
-	tr.holdAt(g.Nodes[0])
-	tr.renewed()
+	tr.addStreamHolder(g.Nodes[0])
+	tr.addRenewingHolder()
 	for _, kind := range kinds {
-		tr.awaitService(t, settlesWithin)
+		tr.awaitService(t, convergeTimeout)
 		lost := g.Leader()
 		if kind != "leader" {
-			lost = withRole(t, g, g.Leader(), kind)[0]
+			lost = nodesWithRole(t, g, g.Leader(), kind)[0]
 		}
 		for _, n := range g.Nodes {
 			n.Kill()
@@ -53,9 +52,9 @@ func TestGroupThatIsStoppedAtOnceAndLosesADiskForgetsNothing(t *testing.T) {
 			t.Fatalf("%s without its disk is in cluster %s, was in %s", lost.Name, now, id)
 		}
 	}
-	tr.awaitService(t, settlesWithin)
+	tr.awaitService(t, convergeTimeout)
 	for _, n := range g.Nodes {
-		told.wantHeld(t, n)
+		state.wantHeld(t, n)
 	}
 	tr.finish(g, fmt.Sprintf("%d times all %d sidecars killed at once and a disk lost", len(kinds), size))
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestGroupGrowsFromOneToFiveAndShrinksAgain: a sidecar that began alone takes others in, and lets
-// those go that leave for good.
-func TestGroupGrowsFromOneToFiveAndShrinksAgain(t *testing.T) {
+// TestMembership_GrowsToFiveAndShrinks checks that a single-node cluster admits new members and removes those that
+// leave permanently.
+func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
 	first := g.Add("n1", "--cluster-size", "1", "--voters", "5", "--drain-timeout", "1s")
 	first.Start()
 	first.AwaitReady()
 	tr := startTraffic(t, first)
-	tr.holdAt(first)
-	tr.renewed()
-	tr.awaitService(t, settlesWithin)
+	tr.addStreamHolder(first)
+	tr.addRenewingHolder()
+	tr.awaitService(t, convergeTimeout)
 
 	joins := append([]string{"--cluster-size", "1", "--cluster-state", "existing", "--voters", "5", "--drain-timeout",
 		"1s", "--ephemeral"}, chaos.Join(first)...)
@@ -31,34 +31,34 @@ func TestGroupGrowsFromOneToFiveAndShrinksAgain(t *testing.T) {
 		for _, n := range g.Nodes {
 			n.AwaitReady()
 		}
-		tr.circle.know(g.Nodes...)
+		tr.pool.set(g.Nodes...)
 	}
 	add("n2", "n3")
-	awaitRoles(t, want{voters: 3}, g.Nodes...)
-	tr.holdAt(g.Nodes[1])
+	awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
+	tr.addStreamHolder(g.Nodes[1])
 	add("n4", "n5")
-	awaitRoles(t, want{voters: 5}, g.Nodes...)
+	awaitRoles(t, roleCounts{voters: 5}, g.Nodes...)
 
-	// The Raft leader goes, and a follower at the same time.
+	// The Raft leader and a follower leave at the same time.
 	leader := g.Leader()
 	if leader == first {
 		leader = g.Nodes[1]
 	}
 	leaving := []*chaos.Node{leader, g.Others(first, leader)[0]}
 	stay := g.Others(leaving...)
-	tr.circle.know(stay...)
+	tr.pool.set(stay...)
 	for _, n := range leaving {
 		n.Terminate()
 	}
 	for _, n := range leaving {
-		wantStopped(t, n)
+		wantCleanExit(t, n)
 	}
-	awaitRoles(t, want{voters: 3}, stay...)
+	awaitRoles(t, roleCounts{voters: 3}, stay...)
 
-	// And again one may be lost.
+	// The smaller cluster still tolerates one failure.
 	stay[2].Kill()
-	tr.awaitService(t, replacedWithin)
+	tr.awaitService(t, voterReplacementTimeout)
 	stay[2].Start()
-	awaitRoles(t, want{voters: 3}, stay...)
+	awaitRoles(t, roleCounts{voters: 3}, stay...)
 	tr.finish(g, "1 to 3 to 5 to 3 sidecars")
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// endsWithin is how long a sidecar may take to leave for good: its drain timeout, the time for
-// others to take its place, and for the rest.
-const endsWithin = 12 * time.Second
+// leaveTimeout is how long a node may take to leave permanently. It covers the drain timeout, the promotion of a
+// replacement, and the remaining shutdown.
+const leaveTimeout = 12 * time.Second
 
-// TestAllVotersLeaveAtOnceWhenAsManyFreshOnesAreThere is a Deployment that makes all new replicas
-// before it ends any old one: what is held moves to them.
-func TestAllVotersLeaveAtOnceWhenAsManyFreshOnesAreThere(t *testing.T) {
+// TestMembership_AllVotersLeave_NewNodesTakeOver simulates a Deployment that creates all new pods before it
+// terminates any old one. Held locks must move to the new nodes.
+func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
-	list := newList(t)
+	list := newPeerFile(t)
 	args := []string{"--cluster-size", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
 	for _, name := range chaos.Numbered("old-", 3) {
 		g.Add(name, args...)
@@ -32,9 +32,9 @@ func TestAllVotersLeaveAtOnceWhenAsManyFreshOnesAreThere(t *testing.T) {
 	g.AwaitReady()
 	tr := startTraffic(t, old...)
 	for _, n := range old {
-		tr.holdAt(n)
+		tr.addStreamHolder(n)
 	}
-	tr.renewed()
+	tr.addRenewingHolder()
 	for _, name := range chaos.Numbered("new-", 3) {
 		g.Add(name, args...)
 	}
@@ -46,26 +46,26 @@ func TestAllVotersLeaveAtOnceWhenAsManyFreshOnesAreThere(t *testing.T) {
 	for _, n := range fresh {
 		n.AwaitReady()
 	}
-	tr.circle.know(fresh...)
+	tr.pool.set(fresh...)
 	begun := time.Now()
 	for _, n := range old {
 		n.Terminate()
 	}
 	for _, n := range old {
-		wantStopped(t, n)
+		wantCleanExit(t, n)
 	}
 	took := time.Since(begun)
-	if took > endsWithin {
-		t.Errorf("all left within %s, want %s", took, endsWithin)
+	if took > leaveTimeout {
+		t.Errorf("all left within %s, want %s", took, leaveTimeout)
 	}
-	awaitRoles(t, want{voters: 3}, fresh...)
+	awaitRoles(t, roleCounts{voters: 3}, fresh...)
 	tr.finish(g, fmt.Sprintf("three fresh sidecars came, then all three old ones left at once within %s",
 		took.Round(100*time.Millisecond)))
 }
 
-// TestGroupThatIsScaledToNothingEnds: all of an ephemeral group are stopped at once, and none waits
-// for the others. When there are sidecars again they are a new group, whose tokens are greater.
-func TestGroupThatIsScaledToNothingEnds(t *testing.T) {
+// TestMembership_ScaledToZero_AllNodesExit stops all nodes of an ephemeral cluster simultaneously. None may wait for
+// the others. Nodes that are started later form a new cluster with higher tokens.
+func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
 	for _, name := range chaos.Numbered("n", 5) {
@@ -76,7 +76,7 @@ func TestGroupThatIsScaledToNothingEnds(t *testing.T) {
 		n.Start()
 	}
 	g.AwaitReady()
-	awaitRoles(t, want{3, 2, 0}, g.Nodes...)
+	awaitRoles(t, roleCounts{3, 2, 0}, g.Nodes...)
 	before := g.Nodes[0].Post("/v1/locks/job", "ttl", "1h").Want(t, 201).Body
 	id := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.ID
 	begun := time.Now()
@@ -84,12 +84,12 @@ func TestGroupThatIsScaledToNothingEnds(t *testing.T) {
 		n.Terminate()
 	}
 	for _, n := range g.Nodes {
-		wantStopped(t, n)
+		wantCleanExit(t, n)
 	}
 	took := time.Since(begun)
 	t.Logf("five sidecars ended together within %s", took.Round(100*time.Millisecond))
-	if took > endsWithin {
-		t.Errorf("want %s", endsWithin)
+	if took > leaveTimeout {
+		t.Errorf("want %s", leaveTimeout)
 	}
 	for _, n := range g.Nodes {
 		n.Wipe()
@@ -97,15 +97,15 @@ func TestGroupThatIsScaledToNothingEnds(t *testing.T) {
 	}
 	g.AwaitReady()
 	after := g.Nodes[4].Post("/v1/locks/job", "ttl", "1h").Want(t, 201).Body
-	wantRising(t, before.Token, after.Token)
+	wantIncreasing(t, before.Token, after.Token)
 	if now := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.ID; now == id {
 		t.Errorf("a group with new disks is still %s", id)
 	}
 }
 
-// TestNameThatIsInUseIsRefused starts a second sidecar of a name. It waits, says why, and is taken
-// in when the first has gone.
-func TestNameThatIsInUseIsRefused(t *testing.T) {
+// TestMembership_DuplicateName_IsRejected starts a second node with a name that is in use. It must wait, log the
+// reason, and join once the first node is down.
+func TestMembership_DuplicateName_IsRejected(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--drain-timeout", "1s")
 	all := append([]*chaos.Node{}, g.Nodes...)
@@ -116,25 +116,25 @@ func TestNameThatIsInUseIsRefused(t *testing.T) {
 	for _, leads := range who {
 		first := g.Leader()
 		if !leads {
-			first = without(all, first)[0]
+			first = withoutNode(all, first)[0]
 		}
 		second := g.Add(first.Name, append(chaos.Join(all...), "--cluster-size", "3")...)
 		second.Start()
-		wantLog(t, second, "is in use by node")
+		awaitLog(t, second, "is in use by node")
 		second.Get("/readyz").Want(t, 503, "not_ready")
-		left := without(all, first)
-		awaitRoles(t, want{voters: 3}, all...)
+		left := withoutNode(all, first)
+		awaitRoles(t, roleCounts{voters: 3}, all...)
 		first.Kill()
 		second.AwaitReady()
 		all = append(left, second)
-		awaitRoles(t, want{voters: 3}, all...)
+		awaitRoles(t, roleCounts{voters: 3}, all...)
 	}
 }
 
-// without is some nodes but one.
-func without(nodes []*chaos.Node, but *chaos.Node) (left []*chaos.Node) {
+// withoutNode returns the nodes other than except.
+func withoutNode(nodes []*chaos.Node, except *chaos.Node) (left []*chaos.Node) {
 	for _, n := range nodes {
-		if n != but {
+		if n != except {
 			left = append(left, n)
 		}
 	}

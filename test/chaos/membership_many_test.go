@@ -11,18 +11,17 @@ import (
 )
 
 const (
-	// agentCPU is how much of a processor an agent may take that nobody asks anything. It is generous,
-	// for busy machines.
-	agentCPU = 0.1
-	// A sidecar may have so many files open: some of its own, some for clients, and, as Raft leader, a
-	// few for each of the others.
-	filesOfOwn, filesPerSidecar = 80, 4
-	joinsWithin                 = 45 * time.Second
+	// maxIdleProxyCPU is the fraction of a CPU that an idle proxy may use. It is generous to allow for busy machines.
+	maxIdleProxyCPU = 0.1
+	// A node may have a fixed number of files open for itself and its clients, plus a few for each other node if it
+	// is the Raft leader.
+	baseOpenFiles, openFilesPerNode = 80, 4
+	joinTimeout                     = 45 * time.Second
 )
 
-// TestManySidecarsComeAndGo: however many there are, three vote and two stand ready. All others are
-// agents, at which locks work as anywhere.
-func TestManySidecarsComeAndGo(t *testing.T) {
+// TestMembership_ManySidecars_JoinAndLeave checks that a cluster of any size has three voters and two non-voters. All
+// other nodes are proxies, through which locks work as usual.
+func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 	t.Parallel()
 	more := 9
 	if *long {
@@ -39,52 +38,52 @@ func TestManySidecarsComeAndGo(t *testing.T) {
 		n.Start()
 	}
 	g.AwaitReady()
-	awaitRoles(t, want{voters: 3}, founders...)
+	awaitRoles(t, roleCounts{voters: 3}, founders...)
 	tr := startTraffic(t, founders...)
 	for _, n := range founders {
-		tr.holdAt(n)
+		tr.addStreamHolder(n)
 	}
-	tr.renewed()
+	tr.addRenewingHolder()
 
 	came := time.Now()
 	for _, name := range chaos.Numbered("m", more) {
 		g.Add(name, append(args, "--ephemeral")...).Start()
 	}
 	guests := g.Others(founders...)
-	awaitRoles(t, want{3, 2, more - 2}, g.Nodes...)
+	awaitRoles(t, roleCounts{3, 2, more - 2}, g.Nodes...)
 	joined := time.Since(came)
-	if joined > joinsWithin {
+	if joined > joinTimeout {
 		t.Errorf("%d sidecars took %s to join", more, joined)
 	}
 	g.AwaitReady()
-	agents := withRole(t, g, g.Leader(), "agent")
-	used := measure(t, g, agents)
-	tr.circle.know(g.Nodes...)
-	atAgents := []*steady{tr.holdAt(agents[0]), tr.holdAt(agents[1])}
-	pause(t.Context(), 2*time.Second) // clients ask all of them
-	tr.awaitService(t, settlesWithin)
+	proxies := nodesWithRole(t, g, g.Leader(), "agent")
+	used := checkResourceUsage(t, g, proxies)
+	tr.pool.set(g.Nodes...)
+	atAgents := []*steadyHolder{tr.addStreamHolder(proxies[0]), tr.addStreamHolder(proxies[1])}
+	sleep(t.Context(), 2*time.Second) // let clients send requests to all nodes
+	tr.awaitService(t, convergeTimeout)
 	for _, s := range atAgents {
-		if s.moved > 0 {
+		if s.reconnects > 0 {
 			t.Errorf("%s was held at an agent that went on, and its stream ended", s.path)
 		}
 	}
-	tr.circle.know(founders...)
+	tr.pool.set(founders...)
 	went := time.Now()
 	for _, n := range guests {
 		n.Terminate()
 	}
 	for _, n := range guests {
-		wantStopped(t, n)
+		wantCleanExit(t, n)
 	}
-	awaitRoles(t, want{voters: 3}, founders...)
+	awaitRoles(t, roleCounts{voters: 3}, founders...)
 	tr.finish(g, fmt.Sprintf("%d sidecars came to three within %s (%s), and left within %s", more,
 		joined.Round(100*time.Millisecond), used,
 		time.Since(went).Round(100*time.Millisecond)))
 }
 
-// measure looks at what the sidecars of a group use for some seconds, in which nobody asks the
-// agents anything.
-func measure(t *testing.T, g *chaos.Group, agents []*chaos.Node) string {
+// checkResourceUsage measures the nodes' resource usage for a few seconds while the proxies are idle, checks it
+// against the limits, and returns a summary.
+func checkResourceUsage(t *testing.T, g *chaos.Group, proxies []*chaos.Node) string {
 	t.Helper()
 	leader := g.Leader()
 	cpu := func(nodes ...*chaos.Node) (all time.Duration) {
@@ -93,11 +92,11 @@ func measure(t *testing.T, g *chaos.Group, agents []*chaos.Node) string {
 		}
 		return all
 	}
-	begun, agentsBefore, leaderBefore := time.Now(), cpu(agents...), cpu(leader)
-	pause(t.Context(), 3*time.Second)
+	begun, agentsBefore, leaderBefore := time.Now(), cpu(proxies...), cpu(leader)
+	sleep(t.Context(), 3*time.Second)
 	took := time.Since(begun)
 	share := func(used time.Duration, of int) float64 { return used.Seconds() / took.Seconds() / float64(of) }
-	agent, lead := share(cpu(agents...)-agentsBefore, len(agents)), share(cpu(leader)-leaderBefore, 1)
+	agent, lead := share(cpu(proxies...)-agentsBefore, len(proxies)), share(cpu(leader)-leaderBefore, 1)
 	files, memory := 0, int64(0)
 	for _, n := range g.Nodes {
 		u := n.Usage()
@@ -106,8 +105,8 @@ func measure(t *testing.T, g *chaos.Group, agents []*chaos.Node) string {
 	used := fmt.Sprintf(
 		"an idle agent takes %.1f %% of a processor, the Raft leader under load %.0f %%; at most %d open files and %d MiB each",
 		100*agent, 100*lead, files, memory>>20)
-	if most := filesOfOwn + filesPerSidecar*len(g.Nodes); agent > agentCPU || files > most {
-		t.Errorf("%s; want at most %.0f %% and %d files", used, 100*agentCPU, most)
+	if most := baseOpenFiles + openFilesPerNode*len(g.Nodes); agent > maxIdleProxyCPU || files > most {
+		t.Errorf("%s; want at most %.0f %% and %d files", used, 100*maxIdleProxyCPU, most)
 	}
 	return used
 }

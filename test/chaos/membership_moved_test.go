@@ -8,71 +8,71 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestGroupIsFoundAgainAtOtherAddresses: discovery is only how peers are found. First all stop, and
-// start at new addresses that --join names now; then one after the other moves while the rest goes
-// on, and only the file that all read says where to.
-func TestGroupIsFoundAgainAtOtherAddresses(t *testing.T) {
+// TestMembership_AddressesChange_ClusterReconnects checks that addresses are used only for discovery. First, all
+// nodes restart at new addresses given by --join. Then they move one at a time while the others keep running, and
+// only a shared peer file has the new addresses.
+func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 	t.Parallel()
 	rounds := 1
 	if *long {
 		rounds = 3
 	}
 	g := chaos.Start(t, 3, "--drain-timeout", "1s")
-	told := tell(t, g.Nodes[0])
+	state := seedState(t, g.Nodes[0])
 	tr := startTraffic(t, g.Nodes...)
 	for _, n := range g.Nodes {
-		tr.holdAt(n)
+		tr.addStreamHolder(n)
 	}
-	tr.renewed()
-	tr.awaitService(t, settlesWithin)
+	tr.addRenewingHolder()
+	tr.awaitService(t, convergeTimeout)
 
 	before := append([]*chaos.Node{}, g.Nodes...)
 	for _, n := range before {
 		n.Terminate()
 	}
 	for _, n := range before {
-		wantStopped(t, n)
+		wantCleanExit(t, n)
 		g.Moved(n)
 	}
-	tr.circle.know(g.Nodes...)
+	tr.pool.set(g.Nodes...)
 	for _, n := range g.Nodes {
 		n.Tell(append(chaos.Join(g.Nodes...), "--cluster-size", "3", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
-	awaitRoles(t, want{voters: 3}, g.Nodes...)
-	tr.awaitService(t, settlesWithin)
+	awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
+	tr.awaitService(t, convergeTimeout)
 
-	file := newList(t)
+	file := newPeerFile(t)
 	file.write(t, g.Nodes...)
 	for range rounds {
 		for i := range g.Nodes {
 			n := g.Nodes[i]
-			stop(t, n)
+			stopGracefully(t, n)
 			moved := g.Moved(n)
 			moved.Tell("--cluster-size", "3", "--join", "file:"+file.path, "--drain-timeout", "1s")
-			tr.circle.know(g.Nodes...)
+			tr.pool.set(g.Nodes...)
 			file.write(t, g.Nodes...)
 			moved.Start()
 			moved.AwaitReady()
-			awaitRoles(t, want{voters: 3}, g.Nodes...)
+			awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
 		}
 	}
-	// And all at once, with nothing but the file.
+	// Finally, all nodes move simultaneously, with only the peer file for discovery.
 	for i := range g.Nodes {
 		g.Nodes[i].Kill()
 		g.Moved(g.Nodes[i])
 	}
 	file.write(t, g.Nodes...)
-	tr.circle.know(g.Nodes...)
+	tr.pool.set(g.Nodes...)
 	for _, n := range g.Nodes {
 		n.Start()
 	}
 	g.AwaitReady()
-	awaitRoles(t, want{voters: 3}, g.Nodes...)
-	tr.awaitService(t, settlesWithin)
+	awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
+	tr.awaitService(t, convergeTimeout)
 	for _, n := range g.Nodes {
-		told.wantHeld(t, n)
+		state.wantHeld(t, n)
 	}
 	tr.finish(g, "three sidecars moved to other addresses, all at once, one by one, and all at once again")
 }

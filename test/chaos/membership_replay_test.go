@@ -14,33 +14,33 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// replay is what the committed log of a group says, applied once more in an empty state.
-type replay struct {
-	replicas int
-	entries  int         // applied
-	before   lease.Token // granted before what was replayed; 0: nothing was
-	granted  map[lease.Token]lease.Event
-	ended    map[lease.Token]lease.Event
-	faults   []string
+// logReplay is the result of applying a cluster's committed log to a new state machine.
+type logReplay struct {
+	replicas      int
+	entries       int         // number of entries applied
+	snapshotToken lease.Token // tokens up to this one predate the replayed entries; 0 if none do
+	granted       map[lease.Token]lease.Event
+	ended         map[lease.Token]lease.Event
+	violations    []string
 }
 
-func (r *replay) String() string {
+func (r *logReplay) String() string {
 	return fmt.Sprintf("%d entries replayed of %d equal logs, with %d grants", r.entries, r.replicas, len(r.granted))
 }
 
-func (r *replay) fault(format string, args ...any) {
-	r.faults = append(r.faults, fmt.Sprintf(format, args...))
+func (r *logReplay) addViolation(format string, args ...any) {
+	r.violations = append(r.violations, fmt.Sprintf(format, args...))
 }
 
-// replayGroup kills all nodes of a group once its members have all applied the same, compares their
-// logs, and applies what they have in common.
-func replayGroup(t *testing.T, g *chaos.Group) *replay {
+// replayClusterLog waits for all members to catch up with the leader, kills all nodes, compares the members' logs,
+// and replays the committed entries.
+func replayClusterLog(t *testing.T, g *chaos.Group) *logReplay {
 	t.Helper()
 	leader := g.Leader()
 	upTo := leader.Get("/v1/cluster").Want(t, 200).Body.Applied
 	var members []*chaos.Node
 	for _, m := range leader.Members() {
-		for _, n := range running(g) {
+		for _, n := range runningNodes(g) {
 			if m.Role != "agent" && n.Is(m) {
 				members = append(members, n)
 			}
@@ -54,33 +54,33 @@ func replayGroup(t *testing.T, g *chaos.Group) *replay {
 			return nil
 		})
 	}
-	for _, n := range running(g) {
+	for _, n := range runningNodes(g) {
 		n.Kill()
 	}
-	r := &replay{replicas: len(members), granted: map[lease.Token]lease.Event{}, ended: map[lease.Token]lease.Event{}}
-	r.apply(t, r.longest(t, members, upTo), upTo)
+	r := &logReplay{replicas: len(members), granted: map[lease.Token]lease.Event{}, ended: map[lease.Token]lease.Event{}}
+	r.apply(t, r.longestLog(t, members, upTo), upTo)
 	return r
 }
 
-// log is what the disk of one member has.
+// diskLog holds the snapshot and log entries read from one member's disk.
 type diskLog struct {
-	snapshot uint64 // index of the newest one; 0: none
-	state    []byte // of that
+	snapshot uint64 // index of the latest snapshot; 0 if none
+	state    []byte // contents of that snapshot
 	first    uint64
 	entries  map[uint64]*raft.Log
 }
 
-// longest reads the logs of all members, and returns the one that begins first.
-func (r *replay) longest(t *testing.T, members []*chaos.Node, upTo uint64) *diskLog {
+// longestLog reads and compares the logs of all members, and returns the one with the lowest first index.
+func (r *logReplay) longestLog(t *testing.T, members []*chaos.Node, upTo uint64) *diskLog {
 	t.Helper()
 	var best *diskLog
 	for _, n := range members {
-		one := readDisk(t, n.Dir, upTo)
+		current := readDiskLog(t, n.Dir, upTo)
 		if best != nil {
-			r.same(n.Name, best, one)
+			r.compareLogs(n.Name, best, current)
 		}
-		if best == nil || one.first < best.first {
-			best = one
+		if best == nil || current.first < best.first {
+			best = current
 		}
 	}
 	if best == nil {
@@ -89,17 +89,17 @@ func (r *replay) longest(t *testing.T, members []*chaos.Node, upTo uint64) *disk
 	return best
 }
 
-// same compares what two logs have in common.
-func (r *replay) same(name string, a, b *diskLog) {
+// compareLogs checks that two logs agree on the indexes that they share.
+func (r *logReplay) compareLogs(name string, a, b *diskLog) {
 	for i, x := range a.entries {
 		if y := b.entries[i]; y != nil && (x.Term != y.Term || x.Type != y.Type || !bytes.Equal(x.Data, y.Data)) {
-			r.fault("%s has another entry than the others at index %d", name, i)
+			r.addViolation("%s has another entry than the others at index %d", name, i)
 			return
 		}
 	}
 }
 
-func readDisk(t *testing.T, path string, upTo uint64) *diskLog {
+func readDiskLog(t *testing.T, path string, upTo uint64) *diskLog {
 	t.Helper()
 	d, err := store.OpenOffline(path, store.Options{Fatal: func(err error) { t.Error(err) }})
 	if err != nil {
@@ -110,8 +110,8 @@ func readDisk(t *testing.T, path string, upTo uint64) *diskLog {
 			t.Error(err)
 		}
 	}()
-	one := &diskLog{entries: map[uint64]*raft.Log{}}
-	one.readSnapshot(t, d)
+	result := &diskLog{entries: map[uint64]*raft.Log{}}
+	result.readSnapshot(t, d)
 	_, _, log := d.RaftStores()
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -121,18 +121,18 @@ func readDisk(t *testing.T, path string, upTo uint64) *diskLog {
 	if err != nil {
 		t.Fatal(err)
 	}
-	one.first = first
+	result.first = first
 	for i := first; i <= min(last, upTo); i++ {
 		var entry raft.Log
 		if err := log.GetLog(i, &entry); err != nil {
 			t.Fatalf("entry %d of %s: %v", i, path, err)
 		}
-		one.entries[i] = &entry
+		result.entries[i] = &entry
 	}
-	if last < upTo && one.snapshot < upTo {
+	if last < upTo && result.snapshot < upTo {
 		t.Errorf("the log in %s ends at %d, and %d was applied", path, last, upTo)
 	}
-	return one
+	return result
 }
 
 func (l *diskLog) readSnapshot(t *testing.T, d *store.Dir) {
@@ -160,9 +160,9 @@ func (l *diskLog) readSnapshot(t *testing.T, d *store.Dir) {
 	l.snapshot, l.state = meta.Index, b.Bytes()
 }
 
-// apply applies entries, checks the state after each, and follows who holds what: no two at a time,
-// and tokens rise.
-func (r *replay) apply(t *testing.T, l *diskLog, upTo uint64) {
+// apply replays the entries and checks the state's invariants after each one. It also checks mutual exclusion and
+// that tokens increase.
+func (r *logReplay) apply(t *testing.T, l *diskLog, upTo uint64) {
 	t.Helper()
 	state, next := lease.New(), uint64(1)
 	if l.first > 1 {
@@ -172,7 +172,7 @@ func (r *replay) apply(t *testing.T, l *diskLog, upTo uint64) {
 		}
 		next = l.snapshot + 1
 	}
-	m := model{replay: r, holders: map[string]lease.Token{}, whole: l.first <= 1}
+	m := holderModel{logReplay: r, holders: map[string]lease.Token{}, fromStart: l.first <= 1}
 	for ; next <= upTo; next++ {
 		log := l.entries[next]
 		switch {
@@ -187,25 +187,25 @@ func (r *replay) apply(t *testing.T, l *diskLog, upTo uint64) {
 		}
 		_, events := state.Apply(next, log.Term, e)
 		r.entries++
-		if err := state.Check(); err != nil {
+		if err := state.CheckInvariants(); err != nil {
 			t.Fatalf("after entry %d: %v", next, err)
 		}
 		for i := range events {
-			m.happened(next, &events[i])
+			m.applyEvent(next, &events[i])
 		}
 	}
 }
 
-// model is who holds what, by events alone.
-type model struct {
-	*replay
-	last    lease.Token
-	holders map[string]lease.Token
-	whole   bool // from the beginning: whoever ends has begun
+// holderModel tracks the holder of each resource using only events.
+type holderModel struct {
+	*logReplay
+	last      lease.Token
+	holders   map[string]lease.Token
+	fromStart bool // the replay starts at index 1, so every grant is seen
 }
 
-// sharedName is the one lock that tests of a changing group take shared: see tell.
-const sharedName = "locks/readers"
+// sharedLockName is the only lock that the membership tests acquire in shared mode; see seedState.
+const sharedLockName = "locks/readers"
 
 func fullName(e *lease.Event) string {
 	if e.Space == lease.Elections {
@@ -214,62 +214,62 @@ func fullName(e *lease.Event) string {
 	return "locks/" + e.Name
 }
 
-func (m *model) happened(index uint64, e *lease.Event) {
+func (m *holderModel) applyEvent(index uint64, e *lease.Event) {
 	name := fullName(e)
 	switch e.Kind {
 	case lease.EventGranted:
-		if other := m.holders[name]; other != 0 && name != sharedName {
-			m.fault("%s: at index %d token %d was granted while %d held it", name, index, e.Token, other)
+		if other := m.holders[name]; other != 0 && name != sharedLockName {
+			m.addViolation("%s: at index %d token %d was granted while %d held it", name, index, e.Token, other)
 		}
-		if m.last == 0 && !m.whole {
-			m.before = e.Token - 1
+		if m.last == 0 && !m.fromStart {
+			m.snapshotToken = e.Token - 1
 		}
 		if e.Token <= m.last {
-			m.fault("%s: at index %d token %d was granted after %d", name, index, e.Token, m.last)
+			m.addViolation("%s: at index %d token %d was granted after %d", name, index, e.Token, m.last)
 		}
 		m.last, m.holders[name] = e.Token, e.Token
 		m.granted[e.Token] = *e
-	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForced:
-		if m.whole && m.holders[name] != e.Token && name != sharedName {
-			m.fault("%s: at index %d token %d ended, and %d held it", name, index, e.Token, m.holders[name])
+	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForceReleased:
+		if m.fromStart && m.holders[name] != e.Token && name != sharedLockName {
+			m.addViolation("%s: at index %d token %d ended, and %d held it", name, index, e.Token, m.holders[name])
 		}
 		delete(m.holders, name)
 		m.ended[e.Token] = *e
 	}
 }
 
-// compare looks for all that clients were told in the log.
-func (tr *traffic) compare(r *replay) {
-	tr.h.violations = append(tr.h.violations, r.faults...)
+// checkAgainstLog checks that everything acknowledged to clients is in the log.
+func (tr *traffic) checkAgainstLog(r *logReplay) {
+	tr.h.violations = append(tr.h.violations, r.violations...)
 	for _, g := range tr.h.grants {
-		tr.inLog(r, g.name, g.lease, g.token)
+		tr.checkGrantInLog(r, g.name, g.lease, g.token)
 	}
-	for _, s := range tr.steady {
-		tr.inLog(r, s.path[len("/v1/"):], s.lease, s.token)
-		if end, over := r.ended[lease.Token(s.token)]; over {
-			tr.violate("%s was held to the end, and in the log token %d ended: %v", s.path, s.token, end.Kind)
+	for _, s := range tr.steadyHolders {
+		tr.checkGrantInLog(r, s.path[len("/v1/"):], s.lease, s.token)
+		if end, ended := r.ended[lease.Token(s.token)]; ended {
+			tr.addViolation("%s was held to the end, and in the log token %d ended: %v", s.path, s.token, end.Kind)
 		}
 	}
-	for _, k := range tr.keepers {
-		for _, one := range k.kept {
-			tr.inLog(r, "locks/"+one.name, one.lease, one.token)
-			end, over := r.ended[lease.Token(one.token)]
-			if lease.Token(one.token) > r.before && (over != one.released || over && end.Kind != lease.EventReleased) {
-				tr.violate("%s: token %d was released: %v; in the log it ended: %v %v", one.name, one.token, one.released, over,
+	for _, k := range tr.durabilityClients {
+		for _, lock := range k.locks {
+			tr.checkGrantInLog(r, "locks/"+lock.name, lock.lease, lock.token)
+			end, ended := r.ended[lease.Token(lock.token)]
+			if lease.Token(lock.token) > r.snapshotToken && (ended != lock.released || ended && end.Kind != lease.EventReleased) {
+				tr.addViolation("%s: token %d was released: %v; in the log it ended: %v %v", lock.name, lock.token, lock.released, ended,
 					end.Kind)
 			}
 		}
 	}
 }
 
-// inLog looks for a grant in the part of the log that there is.
-func (tr *traffic) inLog(r *replay, name, id string, token uint64) {
-	if lease.Token(token) <= r.before {
+// checkGrantInLog checks that a grant is in the log, unless it predates the replayed entries.
+func (tr *traffic) checkGrantInLog(r *logReplay, name, id string, token uint64) {
+	if lease.Token(token) <= r.snapshotToken {
 		return
 	}
 	e, ok := r.granted[lease.Token(token)]
 	if !ok || fullName(&e) != name || e.Lease != lease.ID(id) {
-		tr.violate("%s: token %d was acknowledged to lease %s; the log has %s, lease %s", name, token, id, fullName(&e),
+		tr.addViolation("%s: token %d was acknowledged to lease %s; the log has %s, lease %s", name, token, id, fullName(&e),
 			e.Lease)
 	}
 }

@@ -12,34 +12,34 @@ import (
 )
 
 const (
-	// settlesWithin is how long a group may take to be as it is meant to be, where no more is
-	// promised. It is generous: machines are busy.
-	settlesWithin = 45 * time.Second
-	// replacedWithin is promised: a dead voter is replaced in less, where a spare has caught up.
-	replacedWithin = 10 * time.Second
+	// convergeTimeout is how long a cluster may take to reach the desired state when no tighter bound is guaranteed.
+	// It is generous to allow for busy machines.
+	convergeTimeout = 45 * time.Second
+	// voterReplacementTimeout is the guaranteed bound for replacing a dead voter, provided that a non-voter has
+	// caught up.
+	voterReplacementTimeout = 10 * time.Second
 )
 
-// want is what a group is to look like: how many vote, stand ready, and are only agents, all of
-// them healthy.
-type want struct{ voters, spares, agents int }
+// roleCounts is the expected number of voters, non-voters and proxies, all of which must be healthy.
+type roleCounts struct{ voters, nonVoters, proxies int }
 
-func (w want) differs(r chaos.Roles) error {
-	if have := (want{len(r.Voters), len(r.Spares), len(r.Agents)}); have != w || len(r.Ill) > 0 ||
+func (w roleCounts) check(r chaos.Roles) error {
+	if have := (roleCounts{len(r.Voters), len(r.Spares), len(r.Agents)}); have != w || len(r.Ill) > 0 ||
 		r.Tolerance != (w.voters-1)/2 {
 		return fmt.Errorf("%s; want %+v, all healthy", r, w)
 	}
 	return nil
 }
 
-// awaitRoles waits until each of some nodes says that the group is as it is wanted, and that it is
-// these nodes.
-func awaitRoles(t *testing.T, w want, nodes ...*chaos.Node) {
+// awaitRoles waits until each of the nodes reports that the cluster consists of exactly these nodes, with the
+// expected roles.
+func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 	t.Helper()
 	names := chaos.Names(nodes...)
 	for _, n := range nodes {
-		chaos.Until(t, settlesWithin, n.Name+" to see the group as it is wanted", func() error {
+		chaos.Until(t, convergeTimeout, n.Name+" to see the group as it is wanted", func() error {
 			r := n.Roles()
-			if err := w.differs(r); err != nil {
+			if err := w.check(r); err != nil {
 				return err
 			}
 			if all := slices.Sorted(slices.Values(slices.Concat(r.Voters, r.Spares, r.Agents))); !slices.Equal(all, names) {
@@ -50,27 +50,27 @@ func awaitRoles(t *testing.T, w want, nodes ...*chaos.Node) {
 	}
 }
 
-// withRole are the nodes of a group that n says have a role.
-func withRole(t *testing.T, g *chaos.Group, n *chaos.Node, role string) (nodes []*chaos.Node) {
+// nodesWithRole returns the nodes that have the given role according to n.
+func nodesWithRole(t *testing.T, g *chaos.Group, n *chaos.Node, role string) (nodes []*chaos.Node) {
 	t.Helper()
 	for _, m := range n.Members() {
-		for _, one := range g.Nodes {
-			if m.Role == role && one.Is(m) {
-				nodes = append(nodes, one)
+		for _, candidate := range g.Nodes {
+			if m.Role == role && candidate.Is(m) {
+				nodes = append(nodes, candidate)
 			}
 		}
 	}
 	return nodes
 }
 
-// stop ends a node in order, which must succeed.
-func stop(t *testing.T, n *chaos.Node) {
+// stopGracefully sends SIGTERM to a node and checks that it exits with code 0.
+func stopGracefully(t *testing.T, n *chaos.Node) {
 	t.Helper()
 	n.Terminate()
-	wantStopped(t, n)
+	wantCleanExit(t, n)
 }
 
-func wantStopped(t *testing.T, n *chaos.Node) {
+func wantCleanExit(t *testing.T, n *chaos.Node) {
 	t.Helper()
 	if code := n.Wait(); code != 0 {
 		t.Errorf("%s ended with %d", n.Name, code)

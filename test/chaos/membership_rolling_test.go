@@ -11,9 +11,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestRollingRestartLosesNothing stops one sidecar after the other in order, and starts it again on
-// its disk.
-func TestRollingRestartLosesNothing(t *testing.T) {
+// TestRollingRestart_KeepsLocks gracefully stops each node in turn and restarts it with its data.
+func TestRollingRestart_KeepsLocks(t *testing.T) {
 	t.Parallel()
 	rounds := 1
 	if *long {
@@ -22,31 +21,31 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 	g := chaos.Start(t, 3, "--drain-timeout", "1s")
 	tr := startTraffic(t, g.Nodes...)
 	for _, n := range g.Nodes {
-		tr.holdAt(n)
+		tr.addStreamHolder(n)
 	}
-	tr.renewed()
+	tr.addRenewingHolder()
 	for range rounds {
 		for _, n := range g.Nodes {
-			stop(t, n)
+			stopGracefully(t, n)
 			n.Start()
 			n.AwaitReady()
-			awaitRoles(t, want{voters: 3}, g.Nodes...)
+			awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
 		}
 	}
 	tr.finish(g, fmt.Sprintf("%d rolling restarts of three", rounds))
 }
 
-// TestEverySidecarIsReplacedByAFreshOne as a Deployment does it: a new one is started, with a new
-// name and an empty disk, and when it is ready an old one is told to stop. Those of the last
-// release are found by all that are there, as by a headless service.
-func TestEverySidecarIsReplacedByAFreshOne(t *testing.T) {
+// TestRollout_EveryNodeReplaced_KeepsLocks replaces nodes as a Deployment does: it starts a node with a new name and
+// an empty disk, and stops an old one when the new one is ready. A peer file lists all current nodes, like a headless
+// service.
+func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
 	t.Parallel()
-	size, full := 3, want{voters: 3}
+	size, full := 3, roleCounts{voters: 3}
 	if *long {
-		size, full = 7, want{3, 2, 2}
+		size, full = 7, roleCounts{3, 2, 2}
 	}
 	g := chaos.Empty(t)
-	list := newList(t)
+	list := newPeerFile(t)
 	args := []string{"--cluster-size", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
 	for _, name := range chaos.Numbered("old-", size) {
 		g.Add(name, args...)
@@ -59,38 +58,38 @@ func TestEverySidecarIsReplacedByAFreshOne(t *testing.T) {
 	awaitRoles(t, full, g.Nodes...)
 	now := g.Nodes
 	tr := startTraffic(t, now...)
-	// One client stays at a sidecar until that stops, one renews anywhere, and one is at each new
-	// sidecar from then on.
-	tr.holdAt(now[len(now)-1])
-	tr.renewed()
-	var undisturbed []*steady
+	// One client stays on a sidecar until it stops, one renews through any sidecar, and one is added on each new
+	// sidecar.
+	tr.addStreamHolder(now[len(now)-1])
+	tr.addRenewingHolder()
+	var undisturbed []*steadyHolder
 	for i := range size {
 		fresh := g.Add(fmt.Sprint("new-", i+1), args...)
 		list.write(t, append(now, fresh)...)
 		fresh.Start()
 		fresh.AwaitReady()
-		undisturbed = append(undisturbed, tr.holdAt(fresh))
+		undisturbed = append(undisturbed, tr.addStreamHolder(fresh))
 		old := now[0]
 		now = append(append([]*chaos.Node{}, now[1:]...), fresh)
-		tr.circle.know(now...)
-		stop(t, old)
+		tr.pool.set(now...)
+		stopGracefully(t, old)
 		list.write(t, now...)
 		awaitRoles(t, full, now...)
 	}
 	for _, s := range undisturbed {
-		if s.moved > 0 {
+		if s.reconnects > 0 {
 			t.Errorf("%s was held at a sidecar that was not stopped, and its stream ended", s.path)
 		}
 	}
 	tr.finish(g, fmt.Sprintf("all %d sidecars replaced by fresh ones", size))
 }
 
-// TestRollout_MachineDown_DeploymentKeepsService does what a Deployment does while a machine is down: a
-// new pod takes the vote of the lost one before another pod stops.
+// TestRollout_MachineDown_DeploymentKeepsService simulates a Deployment rollout while a machine is down. A new pod
+// must replace the lost voter before another pod stops.
 func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
-	list := newList(t)
+	list := newPeerFile(t)
 	args := []string{"--cluster-size", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
 	for _, name := range chaos.Numbered("old-", 3) {
 		g.Add(name, args...)
@@ -105,18 +104,18 @@ func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
 	fresh := g.Add("new-1", args...)
 	list.write(t, g.Nodes...)
 	fresh.Start()
-	chaos.Until(t, settlesWithin, "the new pod to vote", func() error {
+	chaos.Until(t, convergeTimeout, "the new pod to vote", func() error {
 		if r := last.Roles(); !slices.Contains(r.Voters, fresh.Name) {
 			return fmt.Errorf("%s", r)
 		}
 		return nil
 	})
 	tr := startTraffic(t, fresh, last)
-	tr.awaitService(t, settlesWithin)
+	tr.awaitService(t, convergeTimeout)
 	began := time.Now()
-	stop(t, next)
-	tr.awaitService(t, settlesWithin)
-	if gap, _ := tr.awayFor(began); gap > longestGap {
+	stopGracefully(t, next)
+	tr.awaitService(t, convergeTimeout)
+	if gap, _ := tr.longestOutage(began); gap > maxUpgradeOutage {
 		t.Errorf("no lock was granted for %s", gap)
 	}
 }

@@ -14,122 +14,123 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// In tests of a changing group, clients work as in a random run, hold one lock all the time (by a
-// stream or by renewals), take locks that are to be there at the end, and probe whether the group
-// serves. At the end, the tests look for all acknowledged grants in the group and in its log.
+// The membership tests run four kinds of clients: the workers of the randomized run, holders that keep one lock
+// throughout (by stream or by renewal), clients whose locks must still be held at the end, and probers that measure
+// availability. Afterward, every acknowledged grant is checked against the cluster and its log.
 
 const (
-	trafficWorkers = 8
-	trafficKeepers = 2
-	trafficProbers = 3
-	probePatience  = time.Second // of a client that only wants to know
-	// of what is held all the time: a third of it, a group that is away, and a sidecar that does not
-	// answer, one after the other
-	steadyTTL    = 25 * time.Second
-	steadyRenews = 700 * time.Millisecond // between renewals
+	trafficWorkers           = 8
+	trafficDurabilityClients = 2
+	trafficProbers           = 3
+	probeTimeout             = time.Second // for one availability probe
+	// steadyTTL must outlast a third of itself, a cluster outage and an unresponsive sidecar in sequence.
+	steadyTTL           = 25 * time.Second
+	steadyRenewInterval = 700 * time.Millisecond
 )
 
-// circle are the sidecars that clients know. It is safe for concurrent use.
-type circle struct {
+// nodePool is the set of nodes to which clients send requests. It is safe for concurrent use.
+type nodePool struct {
 	mu    sync.Mutex
 	nodes []*chaos.Node
 }
 
-// know replaces all that were known.
-func (c *circle) know(nodes ...*chaos.Node) {
+// set replaces the nodes in the pool.
+func (c *nodePool) set(nodes ...*chaos.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nodes = slices.Clone(nodes)
 }
 
-func (c *circle) any(rng *mathrand.Rand) *chaos.Node {
+func (c *nodePool) pick(rng *mathrand.Rand) *chaos.Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodes[rng.IntN(len(c.nodes))]
 }
 
-// traffic is all that clients do while a test changes a group.
+// traffic is the client workload that runs while a test changes the cluster's membership.
 type traffic struct {
-	t       *testing.T
-	h       *clientHistory
-	circle  circle
-	begun   time.Time
-	ctx     context.Context
-	stop    context.CancelFunc
-	clients sync.WaitGroup
-	holding context.Context // of those who hold all the time: they go on while the rest is checked
-	letGo   context.CancelFunc
-	holders sync.WaitGroup
-	steady  []*steady
-	keepers []*keeper
-	number  uint64 // of clients so far
+	t                 *testing.T
+	h                 *clientHistory
+	pool              nodePool
+	startedAt         time.Time
+	ctx               context.Context
+	cancelClients     context.CancelFunc
+	clients           sync.WaitGroup
+	holdersCtx        context.Context // for the steady holders, which outlast the other clients
+	cancelHolders     context.CancelFunc
+	holders           sync.WaitGroup
+	steadyHolders     []*steadyHolder
+	durabilityClients []*durabilityClient
+	clientCount       uint64 // clients created so far
 
 	mu     sync.Mutex
 	served []time.Time // when a prober was granted a lock
 }
 
-// startTraffic lets clients work, who know these sidecars at first.
+// startTraffic starts the workload, initially against the given nodes.
 func startTraffic(t *testing.T, nodes ...*chaos.Node) *traffic {
 	t.Helper()
-	tr := &traffic{t: t, h: newHistory(), begun: time.Now()}
-	tr.ctx, tr.stop = context.WithCancel(t.Context())
-	tr.holding, tr.letGo = context.WithCancel(t.Context())
+	tr := &traffic{t: t, h: newHistory(), startedAt: time.Now()}
+	tr.ctx, tr.cancelClients = context.WithCancel(t.Context())
+	tr.holdersCtx, tr.cancelHolders = context.WithCancel(t.Context())
 	t.Cleanup(func() {
-		tr.end()
-		tr.endSteady()
+		tr.stopClients()
+		tr.stopHolders()
 	})
-	tr.circle.know(nodes...)
+	tr.pool.set(nodes...)
 	for range trafficWorkers {
-		w := tr.client()
+		w := tr.newWorker()
 		tr.clients.Go(func() { w.run(tr.ctx) })
 	}
-	for range trafficKeepers {
-		k := &keeper{worker: tr.client()}
-		tr.keepers = append(tr.keepers, k)
+	for range trafficDurabilityClients {
+		k := &durabilityClient{worker: tr.newWorker()}
+		tr.durabilityClients = append(tr.durabilityClients, k)
 		tr.clients.Go(func() { k.run(tr.ctx) })
 	}
 	for range trafficProbers {
-		w := tr.client()
+		w := tr.newWorker()
 		tr.clients.Go(func() { tr.probe(w) })
 	}
 	return tr
 }
 
-func (tr *traffic) end() {
-	tr.stop()
+func (tr *traffic) stopClients() {
+	tr.cancelClients()
 	tr.clients.Wait()
 }
 
-func (tr *traffic) violate(format string, args ...any) {
+func (tr *traffic) addViolation(format string, args ...any) {
 	tr.h.mu.Lock()
 	defer tr.h.mu.Unlock()
-	tr.h.violate(format, args...)
+	tr.h.addViolation(format, args...)
 }
 
-func (tr *traffic) endSteady() {
-	tr.letGo()
+func (tr *traffic) stopHolders() {
+	tr.cancelHolders()
 	tr.holders.Wait()
 }
 
-// client is one more.
-func (tr *traffic) client() *worker {
-	tr.number++
-	return &worker{id: int(tr.number), rng: mathrand.New(mathrand.NewPCG(mathrand.Uint64(), tr.number)),
-		circle: &tr.circle, h: tr.h}
+// newWorker returns a worker with the next client ID.
+func (tr *traffic) newWorker() *worker {
+	tr.clientCount++
+	return &worker{id: int(tr.clientCount), rng: mathrand.New(mathrand.NewPCG(mathrand.Uint64(), tr.clientCount)),
+		pool: &tr.pool, h: tr.h}
 }
 
-// holdAt lets a client hold a lock by a stream at a node, and returns once it does.
-func (tr *traffic) holdAt(n *chaos.Node) *steady { return tr.steadily(n, (*steady).byStream) }
+// addStreamHolder starts a client that holds a lock with a stream to n, and returns once the lock is granted.
+func (tr *traffic) addStreamHolder(n *chaos.Node) *steadyHolder {
+	return tr.addHolder(n, (*steadyHolder).holdByStream)
+}
 
-// renewed lets a client hold a lock by renewals through any sidecar.
-func (tr *traffic) renewed() { tr.steadily(nil, (*steady).byRenewal) }
+// addRenewingHolder starts a client that holds a lock by renewing it through any sidecar.
+func (tr *traffic) addRenewingHolder() { tr.addHolder(nil, (*steadyHolder).holdByRenewal) }
 
-func (tr *traffic) steadily(n *chaos.Node, run func(*steady, context.Context)) *steady {
+func (tr *traffic) addHolder(n *chaos.Node, run func(*steadyHolder, context.Context)) *steadyHolder {
 	tr.t.Helper()
-	s := &steady{worker: tr.client(), at: n, held: make(chan struct{})}
-	s.path, s.lease = fmt.Sprint("/v1/locks/steady-", s.id), ownLease(s.id)
-	tr.steady = append(tr.steady, s)
-	tr.holders.Go(func() { run(s, tr.holding) })
+	s := &steadyHolder{worker: tr.newWorker(), node: n, held: make(chan struct{})}
+	s.path, s.lease = fmt.Sprint("/v1/locks/steady-", s.id), testLeaseID(s.id)
+	tr.steadyHolders = append(tr.steadyHolders, s)
+	tr.holders.Go(func() { run(s, tr.holdersCtx) })
 	select {
 	case <-s.held:
 	case <-time.After(30 * time.Second):
@@ -138,21 +139,22 @@ func (tr *traffic) steadily(n *chaos.Node, run func(*steady, context.Context)) *
 	return s
 }
 
-// probe takes a lock of its own again and again.
+// probe repeatedly acquires a new lock and records the time of each success.
 func (tr *traffic) probe(w *worker) {
 	for i := 0; tr.ctx.Err() == nil; i++ {
-		a := w.ask(probePatience, "POST", fmt.Sprintf("/v1/locks/probe-%d-%d", w.id, i), "ttl", "1s")
+		a := w.send(probeTimeout, "POST", fmt.Sprintf("/v1/locks/probe-%d-%d", w.id, i), "ttl", "1s")
 		if a.Status == 201 {
 			tr.mu.Lock()
 			tr.served = append(tr.served, a.Got)
 			tr.mu.Unlock()
 		}
-		pause(tr.ctx, 20*time.Millisecond)
+		sleep(tr.ctx, 20*time.Millisecond)
 	}
 }
 
-// awayFor is the longest time without a successful acquire since a moment, and when it ended.
-func (tr *traffic) awayFor(since time.Time) (worst time.Duration, at time.Time) {
+// longestOutage returns the longest period without a successful probe since the given time, and the end of that
+// period.
+func (tr *traffic) longestOutage(since time.Time) (worst time.Duration, at time.Time) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	slices.SortFunc(tr.served, time.Time.Compare)
@@ -169,10 +171,10 @@ func (tr *traffic) awayFor(since time.Time) (worst time.Duration, at time.Time) 
 	return worst, at
 }
 
-// served waits until a prober is granted a lock that it asked for from now on.
+// awaitService waits until a prober is granted another lock.
 func (tr *traffic) awaitService(t *testing.T, within time.Duration) {
 	t.Helper()
-	from := time.Now().Add(probePatience / 100)
+	from := time.Now().Add(probeTimeout / 100)
 	chaos.Until(t, within, "a lock to be granted", func() error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
@@ -185,41 +187,42 @@ func (tr *traffic) awaitService(t *testing.T, within time.Duration) {
 	})
 }
 
-// finish ends the clients and checks all that they saw, and then, with the group stopped, what its
-// log says. What is how the group was changed, for the line that sums it up.
+// finish stops the clients and checks what they observed, then stops the cluster and checks its log. what describes
+// the membership change for the summary line.
 func (tr *traffic) finish(g *chaos.Group, what string) {
 	t := tr.t
 	t.Helper()
-	worst, at := tr.awayFor(tr.begun)
-	took := time.Since(tr.begun)
-	tr.end()
-	kept := tr.checkKept(g)
-	tr.endSteady()
+	worst, at := tr.longestOutage(tr.startedAt)
+	took := time.Since(tr.startedAt)
+	tr.stopClients()
+	kept := tr.checkDurableLocks(g)
+	tr.stopHolders()
 	tr.h.check()
 	moved := 0
-	for _, s := range tr.steady {
-		moved += s.moved
-		for _, f := range s.faults {
-			tr.violate("%s", f)
+	for _, s := range tr.steadyHolders {
+		moved += s.reconnects
+		for _, f := range s.violations {
+			tr.addViolation("%s", f)
 		}
 		tr.checkSteady(g, s)
 	}
-	r := replayGroup(t, g)
-	tr.compare(r)
+	r := replayClusterLog(t, g)
+	tr.checkAgainstLog(r)
 	handovers, _ := tr.h.handovers()
 	h := tr.h
 	t.Logf(
 		"%s: %d ops (%d ok/%d failed/%d unknown) in %s, %d grants, %d handovers, %d locks held all the time, moved %d times; %d kept locks; "+
 			"%s; %d violations; worst unavailability %s, until %s", what,
 		h.ok+h.failed+h.unknown, h.ok, h.failed, h.unknown, took.Round(100*time.Millisecond), len(h.grants), handovers,
-		len(tr.steady), moved, kept,
-		r, len(h.violations), worst.Round(time.Millisecond), at.Sub(tr.begun).Round(100*time.Millisecond))
+		len(tr.steadyHolders), moved, kept,
+		r, len(h.violations), worst.Round(time.Millisecond), at.Sub(tr.startedAt).Round(100*time.Millisecond))
 	for _, v := range h.violations[:min(20, len(h.violations))] {
 		t.Error(v)
 	}
-	// A run that did too little has shown nothing. A short one shares the machine with other tests.
+	// A run with too little activity proves nothing. Short runs have a lower threshold because they share the machine
+	// with other tests.
 	share := 1
-	if !*long && *chaosFor < time.Minute {
+	if !*long && *chaosDuration < time.Minute {
 		share = 2
 	}
 	if seconds := int((took - worst).Seconds()) / share; len(h.grants) < 3*seconds || handovers < seconds/2 ||

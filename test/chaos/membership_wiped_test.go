@@ -12,14 +12,14 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestSpareTakesThePlaceOfEachWipedVoter kills and wipes one voter after the other. A spare votes
-// in its place within the time that is promised; the one that was wiped comes back under its name
-// as a new member, and what it was before is gone from the list.
-func TestSpareTakesThePlaceOfEachWipedVoter(t *testing.T) {
+// TestMembership_VoterWiped_PromotesNonVoter kills and wipes one voter after another. A non-voter must be promoted
+// within the guaranteed time. The wiped node must rejoin under its name with a new ID, and its old ID must be
+// removed.
+func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 	t.Parallel()
-	size, full := 4, want{voters: 3, spares: 1}
+	size, full := 4, roleCounts{voters: 3, nonVoters: 1}
 	if *long {
-		size, full = 5, want{voters: 3, spares: 2}
+		size, full = 5, roleCounts{voters: 3, nonVoters: 2}
 	}
 	g := chaos.Empty(t)
 	for _, name := range chaos.Numbered("n", size) {
@@ -33,25 +33,25 @@ func TestSpareTakesThePlaceOfEachWipedVoter(t *testing.T) {
 	awaitRoles(t, full, g.Nodes...)
 	tr := startTraffic(t, g.Nodes...)
 	for _, n := range g.Nodes {
-		tr.holdAt(n)
+		tr.addStreamHolder(n)
 	}
-	tr.renewed()
+	tr.addRenewingHolder()
 
-	voters := withRole(t, g, g.Leader(), "voter")
+	voters := nodesWithRole(t, g, g.Leader(), "voter")
 	if !*long { // a follower and the Raft leader
 		leader := g.Leader()
 		voters = []*chaos.Node{slices.DeleteFunc(voters, func(n *chaos.Node) bool { return n == leader })[0], leader}
 	}
 	var slowest time.Duration
 	for i, lost := range voters {
-		old := identity(t, g.Leader(), lost)
+		old := memberID(t, g.Leader(), lost)
 		lost.Kill()
 		at := time.Now()
 		lost.Wipe()
-		if i%2 == 1 { // back at once, as a container is that lost its disk
+		if i%2 == 1 { // restart immediately, like a container that lost its disk
 			lost.Start()
 		}
-		chaos.Until(t, 2*replacedWithin, "a spare to vote in place of "+lost.Name, func() error {
+		chaos.Until(t, 2*voterReplacementTimeout, "a spare to vote in place of "+lost.Name, func() error {
 			voters := slices.DeleteFunc(g.Leader().Members(), func(m api.Member) bool { return m.Role != "voter" })
 			if len(voters) != 3 || slices.ContainsFunc(voters, func(m api.Member) bool { return !m.Healthy || m.ID == old }) {
 				return fmt.Errorf("%+v", voters)
@@ -59,17 +59,17 @@ func TestSpareTakesThePlaceOfEachWipedVoter(t *testing.T) {
 			return nil
 		})
 		took := time.Since(at)
-		if slowest = max(slowest, took); took > replacedWithin {
-			t.Errorf("%s was replaced after %s, promised are %s", lost.Name, took, replacedWithin)
+		if slowest = max(slowest, took); took > voterReplacementTimeout {
+			t.Errorf("%s was replaced after %s, promised are %s", lost.Name, took, voterReplacementTimeout)
 		}
 		t.Logf("%s was replaced after %s", lost.Name, took.Round(10*time.Millisecond))
-		tr.awaitService(t, replacedWithin)
+		tr.awaitService(t, voterReplacementTimeout)
 		if i%2 == 0 {
 			lost.Start()
 		}
 		lost.AwaitReady()
-		awaitRoles(t, full, g.Nodes...) // with one of each name: what it was before is gone
-		if now := identity(t, g.Leader(), lost); now == old {
+		awaitRoles(t, full, g.Nodes...) // each name appears once, so the old ID is gone
+		if now := memberID(t, g.Leader(), lost); now == old {
 			t.Errorf("%s is still %s after its disk was lost", lost.Name, old)
 		}
 	}
@@ -77,8 +77,8 @@ func TestSpareTakesThePlaceOfEachWipedVoter(t *testing.T) {
 		slowest.Round(100*time.Millisecond)))
 }
 
-// identity is the ID under which a sidecar lists another.
-func identity(t *testing.T, asked, of *chaos.Node) string {
+// memberID returns the ID under which the node asked lists the node of.
+func memberID(t *testing.T, asked, of *chaos.Node) string {
 	t.Helper()
 	for _, m := range asked.Members() {
 		if of.Is(m) {

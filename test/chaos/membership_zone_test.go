@@ -9,10 +9,9 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestLostZoneCostsOneVoter: two sidecars in each of three zones, and a zone is gone, that of the
-// Raft leader. One voter was there, the others are a majority, and a spare of a zone that is left
-// votes in its place.
-func TestLostZoneCostsOneVoter(t *testing.T) {
+// TestMembership_ZoneLost_LosesOnlyOneVoter runs two nodes in each of three zones and kills the Raft leader's zone.
+// That zone has only one voter, so the cluster keeps its quorum and promotes a non-voter from another zone.
+func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
 	zones := map[string][]*chaos.Node{}
@@ -27,23 +26,23 @@ func TestLostZoneCostsOneVoter(t *testing.T) {
 		}
 	}
 	g.AwaitReady()
-	awaitVotersIn(t, g.Nodes[0], map[string]int{"a": 1, "b": 1, "c": 1})
-	awaitRoles(t, want{3, 2, 1}, g.Nodes...)
+	awaitVotersByZone(t, g.Nodes[0], map[string]int{"a": 1, "b": 1, "c": 1})
+	awaitRoles(t, roleCounts{3, 2, 1}, g.Nodes...)
 	tr := startTraffic(t, g.Nodes...)
 	leader := g.Leader()
 	lost := zoneOf(t, leader, leader)
 	left := g.Others(zones[lost]...)
 	for _, n := range left {
-		tr.holdAt(n)
+		tr.addStreamHolder(n)
 	}
-	tr.renewed()
-	tr.circle.know(left...)
+	tr.addRenewingHolder()
+	tr.pool.set(left...)
 	for _, n := range zones[lost] {
 		n.Kill()
 	}
-	tr.awaitService(t, settlesWithin)
-	chaos.Until(t, settlesWithin, "three voters in the zones that are left", func() error {
-		voters, count := votersIn(left[0]), 0
+	tr.awaitService(t, convergeTimeout)
+	chaos.Until(t, convergeTimeout, "three voters in the zones that are left", func() error {
+		voters, count := votersByZone(left[0]), 0
 		for _, some := range voters {
 			count += some
 		}
@@ -56,23 +55,23 @@ func TestLostZoneCostsOneVoter(t *testing.T) {
 		n.Start()
 	}
 	g.AwaitReady()
-	awaitVotersIn(t, left[0], map[string]int{"a": 1, "b": 1, "c": 1})
+	awaitVotersByZone(t, left[0], map[string]int{"a": 1, "b": 1, "c": 1})
 	tr.finish(g, "a zone with the Raft leader was lost, and came back")
 }
 
-// awaitVotersIn waits until a node knows of so many healthy voters in each zone.
-func awaitVotersIn(t *testing.T, n *chaos.Node, want map[string]int) {
+// awaitVotersByZone waits until n reports the given number of healthy voters in each zone.
+func awaitVotersByZone(t *testing.T, n *chaos.Node, want map[string]int) {
 	t.Helper()
-	chaos.Until(t, settlesWithin, "voters to be spread", func() error {
-		if have := votersIn(n); fmt.Sprint(have) != fmt.Sprint(want) {
+	chaos.Until(t, convergeTimeout, "voters to be spread", func() error {
+		if have := votersByZone(n); fmt.Sprint(have) != fmt.Sprint(want) {
 			return fmt.Errorf("voters in the zones: %v", have)
 		}
 		return nil
 	})
 }
 
-// votersIn counts the healthy voters of each zone.
-func votersIn(n *chaos.Node) map[string]int {
+// votersByZone counts the healthy voters of each zone.
+func votersByZone(n *chaos.Node) map[string]int {
 	in := map[string]int{}
 	for _, m := range n.Members() {
 		if m.Role == "voter" && m.Healthy && m.Zone != nil {
@@ -82,7 +81,7 @@ func votersIn(n *chaos.Node) map[string]int {
 	return in
 }
 
-// zoneOf is the zone of a node, as another knows it.
+// zoneOf returns the zone of the node of, as reported by n.
 func zoneOf(t *testing.T, n, of *chaos.Node) string {
 	t.Helper()
 	for _, m := range n.Members() {

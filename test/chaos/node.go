@@ -14,39 +14,37 @@ import (
 	"time"
 )
 
-// Node is one sidecar with its addresses, its data and its process, which may be running, paused or
-// dead. Its methods may be called from several goroutines, but only one at a time may start, signal
-// or stop the process.
+// Node is one sidelock node with its addresses, data directory and process, which may be running, paused or dead. Its
+// methods may be called concurrently, but only one goroutine at a time may start, signal or stop the process.
 type Node struct {
 	Name string
 	API  string // host:port
 	Peer string // host:port
-	Dir  string // of its data
+	Dir  string // data directory
 
-	Program string   // program that the next Start runs; "" is the program under test
-	Env     []string // further variables for it
+	Program string   // binary for the next Start; "" means the program under test
+	Env     []string // additional environment variables
 
 	t     testing.TB
 	proxy *proxy // listens on Peer for the node; may be nil
 	args  []string
-	log   string // file with the output of its processes
+	log   string // path of the file that receives process output
 
-	streamWithin time.Duration // for a stream to begin; 0 is askWithin
+	streamTimeout time.Duration // for opening a stream; 0 means requestTimeout
 
 	mu      sync.Mutex
-	process *process // the last one; nil before the first
+	process *process // most recent process; nil before the first Start
 	paused  bool
 }
 
 // process is one run of the program.
 type process struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when it has ended
-	err  error         // how it ended; read it only after done is closed
+	done chan struct{} // closed when the process has exited
+	err  error         // result of cmd.Wait; valid once done is closed
 }
 
-// Start starts the node's process, and does not wait until it is ready. extra overrides the usual
-// arguments.
+// Start starts the node's process without waiting for it to be ready. The extra arguments override the node's own.
 func (n *Node) Start(extra ...string) {
 	n.t.Helper()
 	if n.Running() {
@@ -55,7 +53,7 @@ func (n *Node) Start(extra ...string) {
 	if n.proxy != nil {
 		n.proxy.listen(n.t)
 	}
-	p, err := launch(n.program(), n.log, n.Env, slices.Concat(n.place(), n.args, extra))
+	p, err := launch(n.program(), n.log, n.Env, slices.Concat(n.serveArgs(), n.args, extra))
 	if err != nil {
 		n.t.Fatalf("start %s: %v", n.Name, err)
 	}
@@ -64,11 +62,11 @@ func (n *Node) Start(extra ...string) {
 	n.process, n.paused = p, false
 }
 
-// LogTo makes the node's next processes print into an existing file or pipe.
+// LogTo redirects the output of the node's future processes to an existing file or pipe.
 func (n *Node) LogTo(path string) { n.log = path }
 
-// place returns the arguments for the node's name, directory and addresses.
-func (n *Node) place() []string {
+// serveArgs returns the serve subcommand with the flags for the node's name, data directory and addresses.
+func (n *Node) serveArgs() []string {
 	args := []string{"serve", "--node", n.Name, "--data-dir", n.Dir, "--api-addr", n.API}
 	if n.proxy != nil {
 		return append(args, "--peer-addr", n.proxy.target, "--peer-advertise", n.Peer)
@@ -78,7 +76,7 @@ func (n *Node) place() []string {
 
 func (n *Node) program() string {
 	if n.Program == "" {
-		return binary
+		return binaryPath
 	}
 	return n.Program
 }
@@ -92,7 +90,7 @@ func launch(path, log string, env, args []string) (*process, error) {
 	p := &process{cmd: exec.Command(path, args...), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = out, out
 	p.cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(log)}, env...)
-	p.cmd.SysProcAttr = attributes()
+	p.cmd.SysProcAttr = sysProcAttr()
 	if err := startProcess(p.cmd); err != nil {
 		return nil, err
 	}
@@ -103,16 +101,16 @@ func launch(path, log string, env, args []string) (*process, error) {
 	return p, nil
 }
 
-// current returns the last process; nil before the first.
-func (n *Node) current() *process {
+// lastProcess returns the most recently started process, or nil if there is none.
+func (n *Node) lastProcess() *process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.process
 }
 
-// Running reports whether there is a process, paused or not.
+// Running reports whether the process is alive, even if it is paused.
 func (n *Node) Running() bool {
-	p := n.current()
+	p := n.lastProcess()
 	if p == nil {
 		return false
 	}
@@ -124,7 +122,7 @@ func (n *Node) Running() bool {
 	}
 }
 
-// Answers reports whether the process runs and is not paused.
+// Answers reports whether the process is running and not paused.
 func (n *Node) Answers() bool {
 	n.mu.Lock()
 	paused := n.paused
@@ -135,7 +133,7 @@ func (n *Node) Answers() bool {
 // Signal sends a signal to the process.
 func (n *Node) Signal(s syscall.Signal) {
 	n.t.Helper()
-	p := n.current()
+	p := n.lastProcess()
 	if p == nil {
 		n.t.Fatalf("%s was never started", n.Name)
 	}
@@ -144,14 +142,14 @@ func (n *Node) Signal(s syscall.Signal) {
 	}
 }
 
-// Kill ends the process as kill -9 does, and waits until it is gone. Its peer port then refuses connections,
-// also if a proxy listens there.
+// Kill sends SIGKILL and waits for the process to exit. Connections to the node's peer port are then refused, even if
+// the port belongs to a proxy.
 func (n *Node) Kill() {
 	n.t.Helper()
 	n.Signal(syscall.SIGKILL)
-	<-n.current().done
+	<-n.lastProcess().done
 	if n.proxy != nil {
-		n.proxy.refuse()
+		n.proxy.closeListener()
 	}
 }
 
@@ -162,7 +160,7 @@ func (n *Node) Pause() {
 	n.paused = true
 	n.mu.Unlock()
 	n.Signal(syscall.SIGSTOP)
-	if err := awaitStop(n.current().cmd.Process.Pid); err != nil {
+	if err := awaitStop(n.lastProcess().cmd.Process.Pid); err != nil {
 		n.t.Fatalf("%s was to be paused: %v", n.Name, err)
 	}
 }
@@ -176,20 +174,20 @@ func (n *Node) Resume() {
 	n.mu.Unlock()
 }
 
-// Terminate sends SIGTERM, so that the process shuts down in order, and does not wait.
+// Terminate sends SIGTERM to start a graceful shutdown. It does not wait for the process to exit.
 func (n *Node) Terminate() {
 	n.t.Helper()
 	n.Signal(syscall.SIGTERM)
 }
 
-// Wait waits until the process has ended by itself and returns its exit code.
+// Wait waits for the process to exit and returns its exit code.
 func (n *Node) Wait() int {
 	n.t.Helper()
-	p := n.current()
+	p := n.lastProcess()
 	select {
 	case <-p.done:
-	case <-time.After(stopWithin):
-		n.t.Fatalf("%s is still running after %s", n.Name, stopWithin)
+	case <-time.After(stopTimeout):
+		n.t.Fatalf("%s is still running after %s", n.Name, stopTimeout)
 	}
 	return p.cmd.ProcessState.ExitCode()
 }
@@ -204,27 +202,27 @@ func (n *Node) Log() string {
 	return string(b)
 }
 
-// end kills the node's process at the end of a test.
-func (n *Node) end() {
-	p := n.current()
+// cleanup kills the node's process when the test finishes.
+func (n *Node) cleanup() {
+	p := n.lastProcess()
 	if p == nil {
 		return
 	}
-	// The process may have ended already, which is no error.
+	// The process may already have exited.
 	_ = p.cmd.Process.Kill()
 	<-p.done
 }
 
 func (n *Node) showLog() {
-	if n.current() != nil {
-		n.t.Logf("log of %s (%s), its end:\n%s", n.Name, n.API, tail(n.Log(), shownLogLines))
+	if n.lastProcess() != nil {
+		n.t.Logf("log of %s (%s), its end:\n%s", n.Name, n.API, tail(n.Log(), logTailLines))
 	}
 }
 
 func tail(s string, lines int) string {
-	all := bytes.Split(bytes.TrimRight([]byte(s), "\n"), []byte("\n"))
+	split := bytes.Split(bytes.TrimRight([]byte(s), "\n"), []byte("\n"))
 	var b strings.Builder
-	for _, l := range all[max(0, len(all)-lines):] {
+	for _, l := range split[max(0, len(split)-lines):] {
 		fmt.Fprintf(&b, "\t%s\n", l)
 	}
 	return b.String()

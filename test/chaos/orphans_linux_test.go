@@ -16,9 +16,9 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// A sidecar gets children that it has not started: orphans, if it is the first process of a container,
-// and those of an entry point that becomes the sidecar, as here.
-func TestServe_ChildOfEntryPointEnds_LeavesNoZombie(t *testing.T) {
+// A sidecar can inherit children that it did not start: orphans, if it is PID 1 in a container, or, as here, the
+// children of an entry point script that execs it.
+func TestServe_InheritedChildExits_LeavesNoZombie(t *testing.T) {
 	t.Parallel()
 	n := chaos.Plan(t, 1).Nodes[0]
 	dir := filepath.Dir(n.Dir)

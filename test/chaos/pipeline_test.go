@@ -21,20 +21,20 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestPipeline_EverythingDies_NoPromiseBreaks: thousands of callers share one connection, while Raft
-// leaders, the sidecar that they ask, and the connection itself die. A lock never has two holders,
-// its tokens rise, and each call is answered or its connection ends.
-func TestPipeline_EverythingDies_NoPromiseBreaks(t *testing.T) {
+// TestPipeline_CrashesAndDisconnects_KeepsGuarantees has thousands of callers share one connection while the Raft
+// leader, their sidecar and the connection itself are killed. A lock must never have two holders, its tokens must
+// increase, and every request must get a response unless its connection closes.
+func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
 	t.Parallel()
 	const callers, names = 2000, 1000
 	g := chaos.Start(t, 3)
-	o := &orderDesk{t: t, locks: make([]order, names), group: g}
+	o := &pipelineWorkload{t: t, locks: make([]lockState, names), cluster: g}
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	for i := range callers {
 		running.Go(func() {
 			for ctx.Err() == nil {
-				o.process(ctx, uint64(i+1), mathrand.IntN(names))
+				o.lockAndRelease(ctx, uint64(i+1), mathrand.IntN(names))
 			}
 		})
 	}
@@ -48,60 +48,59 @@ func TestPipeline_EverythingDies_NoPromiseBreaks(t *testing.T) {
 		})
 		switch fault % 3 {
 		case 0:
-			restart(g.Leader())
+			killAndRestart(g.Leader())
 		case 1:
-			restart(o.connect(ctx).node)
+			killAndRestart(o.connect(ctx).node)
 		case 2:
-			o.connect(ctx).end(errors.New("closed by the test"))
+			o.connect(ctx).close(errors.New("closed by the test"))
 		}
 	}
 	stop()
 	running.Wait()
-	t.Logf("%d grants, %d of them of holds; %d calls without an answer", o.grants.Load(), o.holds.Load(), o.cut.Load())
-	if o.cut.Load() == 0 || o.holds.Load() == 0 {
+	t.Logf("%d grants, %d of them of holds; %d calls without an answer", o.grants.Load(), o.holds.Load(), o.interrupted.Load())
+	if o.interrupted.Load() == 0 || o.holds.Load() == 0 {
 		t.Error("the faults met no call")
 	}
 }
 
-func restart(n *chaos.Node) {
+func killAndRestart(n *chaos.Node) {
 	n.Kill()
 	n.Start()
 	n.AwaitReady()
 }
 
-// orderDesk has locks that many callers want, through one connection at a time.
-type orderDesk struct {
-	t     *testing.T
-	group *chaos.Group
-	locks []order
+// pipelineWorkload is a set of locks for which many callers contend through one shared connection.
+type pipelineWorkload struct {
+	t       *testing.T
+	cluster *chaos.Group
+	locks   []lockState
 
-	grants, holds, cut atomic.Int64
+	grants, holds, interrupted atomic.Int64
 
 	mu   sync.Mutex
-	conn *pipeline
+	conn *pipelineClient
 }
 
-// order is what the callers know of one lock.
-type order struct{ holder, token atomic.Uint64 }
+// lockState is what the callers know about one lock.
+type lockState struct{ holder, token atomic.Uint64 }
 
-// connect returns the connection, and opens another one if it has ended.
-func (o *orderDesk) connect(ctx context.Context) *pipeline {
+// connect returns the shared connection, opening a new one if it has been closed.
+func (o *pipelineWorkload) connect(ctx context.Context) *pipelineClient {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for ctx.Err() == nil && (o.conn == nil || o.conn.over()) {
-		n := o.group.Nodes[mathrand.IntN(len(o.group.Nodes))]
+	for ctx.Err() == nil && (o.conn == nil || o.conn.isClosed()) {
+		n := o.cluster.Nodes[mathrand.IntN(len(o.cluster.Nodes))]
 		if p, err := openPipeline(n); err == nil {
 			o.conn = p
 		} else {
-			pause(ctx, 10*time.Millisecond)
+			sleep(ctx, 10*time.Millisecond)
 		}
 	}
 	return o.conn
 }
 
-// process takes the lock of one order and releases it. It repeats a call without an answer with the
-// same lease.
-func (o *orderDesk) process(ctx context.Context, caller uint64, number int) {
+// lockAndRelease acquires and releases one lock. A request that gets no response is retried with the same lease.
+func (o *pipelineWorkload) lockAndRelease(ctx context.Context, caller uint64, number int) {
 	lock := &o.locks[number]
 	call := api.PipelineCall{Do: "acquire", Name: fmt.Sprintf("order-%d", number), Lease: rand.Text(), TTL: "1m"}
 	switch mathrand.IntN(3) {
@@ -110,72 +109,72 @@ func (o *orderDesk) process(ctx context.Context, caller uint64, number int) {
 	case 1:
 		call.Do, call.Wait = "hold", "0s"
 	}
-	answer := o.call(call)
-	if answer.Status/100 != 2 {
+	response := o.doWithRetry(call)
+	if response.Status/100 != 2 {
 		return
 	}
 	o.grants.Add(1)
 	if lock.holder.Load() != 0 {
 		o.t.Errorf("order %d has two holders", number)
 	}
-	if before := lock.token.Swap(answer.Token); before >= answer.Token {
-		o.t.Errorf("order %d: token %d follows %d", number, answer.Token, before)
+	if before := lock.token.Swap(response.Token); before >= response.Token {
+		o.t.Errorf("order %d: token %d follows %d", number, response.Token, before)
 	}
-	if call.Do == "hold" { // the end of the connection may release it at any time
+	if call.Do == "hold" { // a closed connection may release a hold at any time
 		o.holds.Add(1)
 	} else {
 		lock.holder.Store(caller)
-		pause(ctx, time.Millisecond)
+		sleep(ctx, time.Millisecond)
 		lock.holder.Store(0)
 	}
 	call.Do, call.TTL, call.Wait = "release", "", ""
-	if answer = o.call(call); answer.Status != http.StatusOK && answer.Code != api.LeaseEnded {
-		o.t.Errorf("release: %+v", answer)
+	if response = o.doWithRetry(call); response.Status != http.StatusOK && response.Code != api.LeaseEnded {
+		o.t.Errorf("release: %+v", response)
 	}
 }
 
-// call repeats a call until its outcome is known.
-func (o *orderDesk) call(call api.PipelineCall) pipelineAnswer {
+// doWithRetry retries a request until its outcome is known.
+func (o *pipelineWorkload) doWithRetry(call api.PipelineCall) pipelineResponse {
 	for {
 		p := o.connect(context.Background())
-		answer, err := p.do(call)
+		response, err := p.do(call)
 		switch {
 		case err != nil:
-			o.cut.Add(1)
-		case answer.Status < 500 && answer.Status != http.StatusTooManyRequests:
-			return answer
+			o.interrupted.Add(1)
+		case response.Status < 500 && response.Status != http.StatusTooManyRequests:
+			return response
 		}
-		pause(context.Background(), time.Duration(mathrand.IntN(20))*time.Millisecond)
+		sleep(context.Background(), time.Duration(mathrand.IntN(20))*time.Millisecond)
 	}
 }
 
-// pipeline is a client of POST /v1/pipeline.
-type pipeline struct {
-	node *chaos.Node
-	out  *io.PipeWriter
-	hang context.CancelFunc
+// pipelineClient is a client of POST /v1/pipeline.
+type pipelineClient struct {
+	node   *chaos.Node
+	out    *io.PipeWriter
+	cancel context.CancelFunc
 
-	mu    sync.Mutex
-	last  uint64
-	calls map[uint64]chan pipelineAnswer
-	err   error
+	mu      sync.Mutex
+	lastID  uint64
+	pending map[uint64]chan pipelineResponse
+	err     error
 }
 
-type pipelineAnswer struct {
+type pipelineResponse struct {
 	api.PipelineProblem
 	Token uint64 `json:"token"`
 	Event string `json:"event"`
 }
 
-func openPipeline(n *chaos.Node) (*pipeline, error) {
-	ctx, hang := context.WithCancel(context.Background())
+func openPipeline(n *chaos.Node) (*pipelineClient, error) {
+	ctx, cancel := context.WithCancel(context.Background())
 	body, out := io.Pipe()
-	p := &pipeline{node: n, out: out, hang: hang, calls: map[uint64]chan pipelineAnswer{}}
+	p := &pipelineClient{node: n, out: out, cancel: cancel, pending: map[uint64]chan pipelineResponse{}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+n.API+"/v1/pipeline", body)
 	if err != nil {
 		return nil, err
 	}
-	// If the sidecar dies now, net/http waits for the end of the body before it returns an error.
+	// If the sidecar dies now, net/http does not return an error until the request body is closed.
 	late := time.AfterFunc(5*time.Second, func() { out.CloseWithError(errors.New("the sidecar is silent")) })
 	resp, err := (&http.Transport{}).RoundTrip(req)
 	late.Stop()
@@ -183,7 +182,7 @@ func openPipeline(n *chaos.Node) (*pipeline, error) {
 		err = errors.New(resp.Status)
 	}
 	if err != nil {
-		hang()
+		cancel()
 		return nil, err
 	}
 	go func() {
@@ -192,77 +191,77 @@ func openPipeline(n *chaos.Node) (*pipeline, error) {
 		for {
 			line, err := lines.ReadBytes('\n')
 			if err != nil {
-				p.end(err)
+				p.close(err)
 				return
 			}
-			p.take(line)
+			p.dispatch(line)
 		}
 	}()
 	return p, nil
 }
 
-func (p *pipeline) take(line []byte) {
-	var a pipelineAnswer
+func (p *pipelineClient) dispatch(line []byte) {
+	var a pipelineResponse
 	if err := json.Unmarshal(line, &a); err != nil {
-		p.end(err)
+		p.close(err)
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if answer := p.calls[a.ID]; answer != nil && a.Event == "" {
-		delete(p.calls, a.ID)
-		answer <- a
+	if response := p.pending[a.ID]; response != nil && a.Event == "" {
+		delete(p.pending, a.ID)
+		response <- a
 	}
 }
 
-func (p *pipeline) over() bool {
+func (p *pipelineClient) isClosed() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.err != nil
 }
 
-// end closes the connection. Open calls get no answer.
-func (p *pipeline) end(err error) {
+// close closes the connection. Pending requests get no response.
+func (p *pipelineClient) close(err error) {
 	p.mu.Lock()
-	calls := p.calls
-	p.calls = map[uint64]chan pipelineAnswer{}
+	calls := p.pending
+	p.pending = map[uint64]chan pipelineResponse{}
 	if p.err == nil {
 		p.err = err
 	}
 	p.mu.Unlock()
-	p.hang()
+	p.cancel()
 	p.out.CloseWithError(err)
-	for _, answer := range calls {
-		close(answer)
+	for _, response := range calls {
+		close(response)
 	}
 }
 
-// do sends a call and waits for its answer, or for the end of the connection.
-func (p *pipeline) do(call api.PipelineCall) (pipelineAnswer, error) {
-	answer := make(chan pipelineAnswer, 1)
+// do sends a request and waits until its response arrives or the connection is closed.
+func (p *pipelineClient) do(call api.PipelineCall) (pipelineResponse, error) {
+	response := make(chan pipelineResponse, 1)
 	p.mu.Lock()
 	if p.err != nil {
 		p.mu.Unlock()
-		return pipelineAnswer{}, p.err
+		return pipelineResponse{}, p.err
 	}
-	p.last++
-	call.ID = p.last
-	p.calls[call.ID] = answer
+	p.lastID++
+	call.ID = p.lastID
+	p.pending[call.ID] = response
 	p.mu.Unlock()
 	line, err := json.Marshal(call)
 	if err != nil {
-		return pipelineAnswer{}, err
+		return pipelineResponse{}, err
 	}
 	if _, err := p.out.Write(append(line, '\n')); err != nil {
-		return pipelineAnswer{}, err
+		return pipelineResponse{}, err
 	}
 	select {
-	case a, answered := <-answer:
+	case a, answered := <-response:
 		if !answered {
 			return a, io.ErrUnexpectedEOF
 		}
 		return a, nil
 	case <-time.After(time.Minute):
-		return pipelineAnswer{}, fmt.Errorf("no answer to %s", line)
+		return pipelineResponse{}, fmt.Errorf("no answer to %s", line)
 	}
 }

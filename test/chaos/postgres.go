@@ -28,7 +28,8 @@ func PostgresPrograms(t testing.TB) string {
 	return filepath.Dir(found[len(found)-1])
 }
 
-// PostgresUser returns the user who runs PostgreSQL, which refuses root; nil is the user who runs the tests.
+// PostgresUser returns the credentials to run PostgreSQL with, because it does not run as root. A nil result means
+// the current user.
 func PostgresUser(t testing.TB) *syscall.Credential {
 	t.Helper()
 	if os.Getuid() != 0 {

@@ -10,51 +10,51 @@ import (
 	"time"
 )
 
-// proxy forwards connections from an address of its own to a target, each through a gate.
+// proxy forwards connections from its own address to a target, passing each through a gate.
 type proxy struct {
 	address  string
-	listener net.Listener // nil after refuse
+	listener net.Listener // nil after closeListener
 	target   string
-	// choose returns the gate of a connection, and the bytes that it has read to find the gate.
-	choose func(net.Conn) (*gate, []byte, error)
+	// selectGate returns the gate for a connection and any bytes that it consumed to choose the gate.
+	selectGate func(net.Conn) (*gate, []byte, error)
 
-	mu    sync.Mutex
-	conns map[net.Conn]func() // open connections, and how to break each
-	over  bool
-	work  sync.WaitGroup
+	mu     sync.Mutex
+	conns  map[net.Conn]func() // open connections and their abort functions
+	closed bool
+	wg     sync.WaitGroup
 }
 
-// startProxy starts a proxy, which ends with the test.
-func startProxy(t testing.TB, target string, choose func(net.Conn) (*gate, []byte, error)) *proxy {
+// startProxy starts a proxy that is closed when the test finishes.
+func startProxy(t testing.TB, target string, selectGate func(net.Conn) (*gate, []byte, error)) *proxy {
 	t.Helper()
 	host, _, err := net.SplitHostPort(FreeAddresses(t, 1)[0])
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &proxy{address: host + ":0", target: target, choose: choose, conns: map[net.Conn]func(){}}
+	p := &proxy{address: host + ":0", target: target, selectGate: selectGate, conns: map[net.Conn]func(){}}
 	p.listen(t)
 	t.Cleanup(p.close)
 	return p
 }
 
-// listen accepts connections, if the proxy does not do so already. Its port may be taken for a moment: a
-// process that a test starts has the files of this one until it runs its program.
+// listen starts accepting connections unless the proxy is already listening. It retries because the port may briefly
+// be in use: a forked child holds this process's file descriptors until it calls exec.
 func (p *proxy) listen(t testing.TB) {
 	t.Helper()
 	if p.listener != nil {
 		return
 	}
-	Until(t, askWithin, "the port of a proxy", func() (err error) {
+	Until(t, requestTimeout, "the port of a proxy", func() (err error) {
 		p.listener, err = net.Listen("tcp", p.address)
 		return err
 	})
 	l := p.listener
 	p.address = l.Addr().String()
-	p.work.Go(func() { p.accept(l) })
+	p.wg.Go(func() { p.accept(l) })
 }
 
-// refuse makes the port refuse new connections until listen is called.
-func (p *proxy) refuse() {
+// closeListener closes the port, so that new connections are refused until listen is called.
+func (p *proxy) closeListener() {
 	if p.listener != nil {
 		p.listener.Close()
 		p.listener = nil
@@ -70,21 +70,21 @@ func (p *proxy) accept(l net.Listener) {
 		if err != nil {
 			continue
 		}
-		if p.note(c, func() { c.Close() }) {
-			p.work.Go(func() { p.serve(c) })
+		if p.trackConn(c, func() { c.Close() }) {
+			p.wg.Go(func() { p.serve(c) })
 		}
 	}
 }
 
-// note registers how to break a connection. It returns false if the proxy is closed.
-func (p *proxy) note(c net.Conn, breakIt func()) bool {
+// trackConn registers the function that aborts c. If the proxy is closed, it calls the function and returns false.
+func (p *proxy) trackConn(c net.Conn, abort func()) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.over {
-		breakIt()
+	if p.closed {
+		abort()
 		return false
 	}
-	p.conns[c] = breakIt
+	p.conns[c] = abort
 	return true
 }
 
@@ -95,28 +95,28 @@ func (p *proxy) serve(c net.Conn) {
 		defer p.mu.Unlock()
 		delete(p.conns, c)
 	}()
-	_ = c.SetReadDeadline(time.Now().Add(askWithin)) // fails only if c is closed
-	g, said, err := p.choose(c)
+	_ = c.SetReadDeadline(time.Now().Add(requestTimeout)) // fails only if c is closed
+	g, prefix, err := p.selectGate(c)
 	if err != nil {
 		return
 	}
 	_ = c.SetReadDeadline(time.Time{})
-	pipe := g.admit(c)
-	defer pipe.close(false)
-	if p.note(c, pipe.abort) && pipe.connect(p.target, said) {
-		pipe.run()
+	conn := g.addConn(c)
+	defer conn.close(false)
+	if p.trackConn(c, conn.abort) && conn.connect(p.target, prefix) {
+		conn.run()
 	}
 }
 
-// close stops the listener and breaks all open connections.
+// close closes the listener and aborts all open connections.
 func (p *proxy) close() {
-	p.refuse()
+	p.closeListener()
 	p.mu.Lock()
-	p.over = true
+	p.closed = true
 	open := slices.Collect(maps.Values(p.conns))
 	p.mu.Unlock()
-	for _, breakIt := range open {
-		breakIt()
+	for _, abort := range open {
+		abort()
 	}
-	p.work.Wait()
+	p.wg.Wait()
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// As in `sidelock recover --yes | head -1`.
-func TestRecover_ReaderLeaves_IsFinished(t *testing.T) {
+// This simulates `sidelock recover --yes | head -1`.
+func TestRecover_StdoutClosed_Completes(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	n := g.Nodes[0]

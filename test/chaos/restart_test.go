@@ -9,17 +9,17 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// remembered is what a group is told before all its processes die.
-type remembered struct {
+// seededState holds the locks, election and leases that a test creates before it kills all nodes.
+type seededState struct {
 	lock, election, explicit chaos.Body
 	inLease, released        chaos.Body
 	shared                   []chaos.Body
 	highest                  uint64
 }
 
-func tell(t *testing.T, n *chaos.Node) remembered {
+func seedState(t *testing.T, n *chaos.Node) seededState {
 	t.Helper()
-	r := remembered{
+	r := seededState{
 		lock:     n.Post("/v1/locks/long", "ttl", "1h", "owner", "me", "metadata.build", "417").Want(t, 201).Body,
 		election: n.Post("/v1/elections/chief", "ttl", "1h", "owner", "me", "value", "10.0.0.7:80").Want(t, 201).Body,
 		explicit: n.Post("/v1/leases", "ttl", "1h").Want(t, 201).Body,
@@ -34,18 +34,18 @@ func tell(t *testing.T, n *chaos.Node) remembered {
 	return r
 }
 
-func (r remembered) want(t *testing.T, n *chaos.Node) {
+func (r seededState) wantIntact(t *testing.T, n *chaos.Node) {
 	t.Helper()
 	r.wantHeld(t, n)
 	n.Delete("/v1/locks/done", "lease", r.released.Lease).Want(t, 200)
 	n.Put("/v1/locks/done", "lease", r.released.Lease).Want(t, 410, "lease_ended")
 	again := n.Post("/v1/locks/done", "ttl", "1h").Want(t, 201).Body
-	wantRising(t, r.highest, again.Token)
+	wantIncreasing(t, r.highest, again.Token)
 	n.Delete("/v1/locks/done", "lease", again.Lease).Want(t, 200)
 }
 
-// wantHeld checks what is held. (That a lease was released is remembered for a minute alone.)
-func (r remembered) wantHeld(t *testing.T, n *chaos.Node) {
+// wantHeld checks only what is still held, because the tombstone of a released lease lasts just one minute.
+func (r seededState) wantHeld(t *testing.T, n *chaos.Node) {
 	t.Helper()
 	wantHolder(t, n, "long", "me", r.lock.Token)
 	n.Post("/v1/locks/long", "ttl", "1h").Want(t, 423, "lock_held")
@@ -66,10 +66,10 @@ func (r remembered) wantHeld(t *testing.T, n *chaos.Node) {
 	}
 }
 
-func TestGroupKilledAtOnceForgetsNothing(t *testing.T) {
+func TestRestart_AllNodesKilled_KeepsState(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	told := tell(t, g.Nodes[1])
+	state := seedState(t, g.Nodes[1])
 	id := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.ID
 	for range 2 {
 		for _, n := range g.Nodes {
@@ -80,7 +80,7 @@ func TestGroupKilledAtOnceForgetsNothing(t *testing.T) {
 		}
 		g.AwaitReady()
 		for _, n := range g.Nodes {
-			told.want(t, n)
+			state.wantIntact(t, n)
 		}
 	}
 	if now := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.ID; now != id {
@@ -88,22 +88,22 @@ func TestGroupKilledAtOnceForgetsNothing(t *testing.T) {
 	}
 }
 
-func TestGroupOfOneKilledForgetsNothing(t *testing.T) {
+func TestRestart_SingleNodeKilled_KeepsState(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
-	told := tell(t, n)
+	state := seedState(t, n)
 	for range 3 {
 		n.Kill()
 		n.Start()
 		n.AwaitReady()
-		told.want(t, n)
+		state.wantIntact(t, n)
 	}
 }
 
-// TestFollowerThatWasAwayCatchesUp kills a follower, goes on without it, and reads what it missed
-// from its own replica.
-func TestFollowerThatWasAwayCatchesUp(t *testing.T) {
+// TestRestart_LaggingFollower_CatchesUp kills a follower, writes without it, and reads the missed writes from its
+// local replica after a restart.
+func TestRestart_LaggingFollower_CatchesUp(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	leader := g.Leader()

@@ -9,9 +9,9 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestRounds_MachinesComeLater_TellTheResult runs a nightly job on three machines, also after a night
-// without the group.
-func TestRounds_MachinesComeLater_TellTheResult(t *testing.T) {
+// TestRounds_LateMachines_ReportResult runs a nightly job on several machines, including after an outage of the whole
+// cluster.
+func TestRounds_LateMachines_ReportResult(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	run := func(at int, round string, job string) chaos.Ran {
@@ -27,7 +27,7 @@ func TestRounds_MachinesComeLater_TellTheResult(t *testing.T) {
 	const again = "echo again"
 
 	want(run(0, "monday", "echo sent; exit 3"), 3, "sent\n", "")
-	want(run(0, "monday", again), 75, "", "nightly: monday failed on ") // a supervisor tries again
+	want(run(0, "monday", again), 75, "", "nightly: monday failed on ") // a supervisor retries
 	want(run(1, "monday", again), 75, "", " (exit code 3), and is not run again\n")
 
 	want(run(0, "tuesday", "echo sent"), 0, "sent\n", "")
@@ -38,7 +38,7 @@ func TestRounds_MachinesComeLater_TellTheResult(t *testing.T) {
 	}
 	g.Nodes[0].Start()
 	ran := make(chan chaos.Ran)
-	go func() { ran <- run(0, "wednesday", "echo sent") }() // without a majority
+	go func() { ran <- run(0, "wednesday", "echo sent") }() // there is no quorum yet
 	g.Nodes[1].Start()
 	g.Nodes[2].Start()
 	if got := <-ran; got.Code != 0 || got.Stdout != "sent\n" {

@@ -19,26 +19,26 @@ import (
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
-// Stream is a streaming answer: a hold, or events. It reads frames as they arrive, checks each
-// against openapi.yaml, and keeps them until the test asks for them. A refused stream is an
-// ordinary Answer without frames. A stream ends with its test.
+// Stream is the streaming response to a hold or events request. It reads frames as they arrive, validates each
+// against openapi.yaml, and buffers them until the test reads them. If the request was rejected, the Stream holds an
+// ordinary Answer and no frames. A stream is closed when the test finishes.
 type Stream struct {
 	Answer
 	t    testing.TB
 	conn net.Conn
 
-	mu     sync.Mutex
-	frames []Frame
-	ended  error         // why no more frames arrive; nil while the stream is open
-	news   chan struct{} // has a value when frames or ended have changed
-	done   chan struct{} // closed when nothing more is read
+	mu      sync.Mutex
+	frames  []Frame
+	endErr  error         // terminal error; nil while the stream is open
+	changed chan struct{} // signaled when frames or endErr changes
+	done    chan struct{} // closed when the reader has exited
 }
 
 // Frame is one frame of a stream.
 type Frame struct {
 	Event    string
 	Sent     time.Time `json:"-"` // when the request was sent
-	At       time.Time `json:"-"` // when the frame came
+	At       time.Time `json:"-"` // when the frame arrived
 	AtMs     int64     `json:"at_ms"`
 	Raw      string
 	Lease    string
@@ -75,11 +75,11 @@ var ErrQuiet = errors.New("no frame in time")
 // ErrClosedHere means that the test has closed the stream.
 var ErrClosedHere = errors.New("the stream was closed by the test")
 
-// SSE is the header that asks for server-sent events.
+// SSE is the header that requests server-sent events.
 var SSE = http.Header{"Accept": {"text/event-stream"}}
 
-// Hold opens a hold of a lock or an election, and returns when it begins or is refused. path is
-// that of the lock or the election, without /hold.
+// Hold opens a hold on a lock or an election, and returns once the stream has started or the request was rejected.
+// path is the path of the resource, without the /hold suffix.
 func (n *Node) Hold(path string, pairs ...string) *Stream {
 	n.t.Helper()
 	return n.Open("POST", path+"/hold", nil, pairs...)
@@ -91,20 +91,20 @@ func (n *Node) Events(pairs ...string) *Stream {
 	return n.Open("GET", "/v1/events", nil, pairs...)
 }
 
-// Open opens a stream with further headers, on a connection of its own. It waits until the stream
-// begins, for n.patience at most.
+// Open opens a stream with additional headers on a dedicated connection. It waits at most n.openTimeout for the
+// response headers.
 func (n *Node) Open(method, path string, headers http.Header, pairs ...string) *Stream {
 	n.t.Helper()
-	s := &Stream{t: n.t, news: make(chan struct{}, 1), done: make(chan struct{})}
-	s.what = fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)
-	transport := &http.Transport{ResponseHeaderTimeout: n.patience(), DialContext: func(ctx context.Context, network,
+	s := &Stream{t: n.t, changed: make(chan struct{}, 1), done: make(chan struct{})}
+	s.request = fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)
+	transport := &http.Transport{ResponseHeaderTimeout: n.openTimeout(), DialContext: func(ctx context.Context, network,
 		addr string) (net.Conn, error) {
 		var d net.Dialer
 		c, err := d.DialContext(ctx, network, addr)
 		s.conn = c
 		return c, err
 	}}
-	req, err := request(context.Background(), method, "http://"+n.API, path, pairs)
+	req, err := newRequest(context.Background(), method, "http://"+n.API, path, pairs)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -112,17 +112,17 @@ func (n *Node) Open(method, path string, headers http.Header, pairs ...string) *
 		req.Header[name] = values
 	}
 	s.Sent = time.Now()
-	resp, err := (&http.Client{Transport: checkedBy(n.t, transport)}).Do(req)
+	resp, err := (&http.Client{Transport: newValidatingTransport(n.t, transport)}).Do(req)
 	s.Got = time.Now()
 	if err != nil {
-		s.Err, s.ended = err, err
+		s.Err, s.endErr = err, err
 		close(s.done)
 		return s
 	}
 	s.Status, s.Header = resp.StatusCode, resp.Header
 	if !openapicheck.IsStream(resp) {
-		s.ended = io.EOF
-		s.Answer.take(resp)
+		s.endErr = io.EOF
+		s.Answer.readResponse(resp)
 		s.conn.Close()
 		return s
 	}
@@ -134,13 +134,13 @@ func (n *Node) Open(method, path string, headers http.Header, pairs ...string) *
 	return s
 }
 
-// read reads frames until the stream ends.
+// read reads frames until the stream is closed or fails.
 func (s *Stream) read(req *http.Request, resp *http.Response) {
 	defer close(s.done)
 	defer resp.Body.Close()
-	check, err := description()
+	check, err := loadChecker()
 	if err != nil {
-		s.end(err)
+		s.finish(err)
 		return
 	}
 	r := bufio.NewReader(resp.Body)
@@ -152,39 +152,38 @@ func (s *Stream) read(req *http.Request, resp *http.Response) {
 		data, err := next(r)
 		at := time.Now()
 		if err != nil {
-			s.end(err)
+			s.finish(err)
 			return
 		}
 		var f Frame
 		if err := json.Unmarshal(data, &f); err != nil {
-			s.end(fmt.Errorf("%w: %s", err, data))
+			s.finish(fmt.Errorf("%w: %s", err, data))
 			return
 		}
 		f.Sent, f.At, f.Raw = s.Sent, at, string(data)
 		s.mu.Lock()
 		s.frames = append(s.frames, f)
 		s.mu.Unlock()
-		s.tell()
-		// Check the frame only after it is queued. The check takes time, and tests measure when a
-		// frame arrives.
+		s.notify()
+		// Validate the frame only after queueing it, because validation is slow and tests measure when frames arrive.
 		if err := check.CheckFrame(req, resp, data); err != nil {
-			s.t.Errorf("%s: %v", s.what, err)
+			s.t.Errorf("%s: %v", s.request, err)
 		}
 	}
 }
 
-func (s *Stream) end(err error) {
+func (s *Stream) finish(err error) {
 	s.mu.Lock()
-	if s.ended == nil {
-		s.ended = err
+	if s.endErr == nil {
+		s.endErr = err
 	}
 	s.mu.Unlock()
-	s.tell()
+	s.notify()
 }
 
-func (s *Stream) tell() {
+func (s *Stream) notify() {
 	select {
-	case s.news <- struct{}{}:
+	case s.changed <- struct{}{}:
 	default:
 	}
 }
@@ -198,8 +197,7 @@ func nextLine(r *bufio.Reader) ([]byte, error) {
 	return bytes.TrimSuffix(line, []byte("\n")), err
 }
 
-// nextEvent reads one server-sent event and returns its data. The fields event and id must match
-// the data.
+// nextEvent reads one server-sent event and returns its data. The event and id fields must match those in the data.
 func nextEvent(r *bufio.Reader) ([]byte, error) {
 	fields := map[string]string{}
 	for {
@@ -216,11 +214,11 @@ func nextEvent(r *bufio.Reader) ([]byte, error) {
 		}
 		fields[field] = value
 	}
-	var said struct{ Event, ID string }
-	if err := json.Unmarshal([]byte(fields["data"]), &said); err != nil {
+	var payload struct{ Event, ID string }
+	if err := json.Unmarshal([]byte(fields["data"]), &payload); err != nil {
 		return nil, fmt.Errorf("the data of a server-sent event: %w: %v", err, fields)
 	}
-	if said.Event != fields["event"] || said.ID != fields["id"] {
+	if payload.Event != fields["event"] || payload.ID != fields["id"] {
 		return nil, fmt.Errorf("the fields of a server-sent event and its data differ: %v", fields)
 	}
 	return []byte(fields["data"]), nil

@@ -12,14 +12,14 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// systemd is what a unit of Type=notify has: a socket to which the process tells how it fares.
-type systemd struct {
+// fakeSystemd is the notification socket of a Type=notify unit, to which the process reports its status.
+type fakeSystemd struct {
 	t    *testing.T
 	conn *net.UnixConn
 }
 
-// supervise gives a node such a socket.
-func supervise(t *testing.T, n *chaos.Node) *systemd {
+// startFakeSystemd creates a notification socket and passes it to the node's next process.
+func startFakeSystemd(t *testing.T, n *chaos.Node) *fakeSystemd {
 	t.Helper()
 	socket := filepath.Join(filepath.Dir(n.Dir), n.Name+".notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -28,14 +28,14 @@ func supervise(t *testing.T, n *chaos.Node) *systemd {
 	}
 	t.Cleanup(func() { conn.Close() })
 	n.Env = append(n.Env, "NOTIFY_SOCKET="+socket)
-	return &systemd{t, conn}
+	return &fakeSystemd{t, conn}
 }
 
-// hears waits for the next message.
-func (s *systemd) hears() string {
+// nextMessage waits for the next message.
+func (s *fakeSystemd) nextMessage() string {
 	s.t.Helper()
 	buffer := make([]byte, 4096)
-	if err := s.conn.SetReadDeadline(time.Now().Add(settlesWithin)); err != nil {
+	if err := s.conn.SetReadDeadline(time.Now().Add(convergeTimeout)); err != nil {
 		s.t.Fatal(err)
 	}
 	count, err := s.conn.Read(buffer)
@@ -45,35 +45,35 @@ func (s *systemd) hears() string {
 	return string(buffer[:count])
 }
 
-// TestSystemdIsToldWhatReadyzSays: a unit that wants the sidecar is started when requests are
-// answered, and not before; until then `systemctl status` says what is waited for.
-func TestSystemdIsToldWhatReadyzSays(t *testing.T) {
+// TestSystemd_NotificationsMatchReadiness checks that dependent units start only once the sidecar serves requests.
+// Until then, `systemctl status` shows what the sidecar is waiting for.
+func TestSystemd_NotificationsMatchReadiness(t *testing.T) {
 	t.Parallel()
 	g := chaos.Plan(t, 3)
 	first := g.Nodes[0]
-	s := supervise(t, first)
+	s := startFakeSystemd(t, first)
 	first.Start()
-	heard := s.hears()
-	if !strings.HasPrefix(heard, "STATUS=") || len(heard) < len("STATUS=")+10 {
-		t.Errorf("systemd heard %q first, want what is waited for", heard)
+	msg := s.nextMessage()
+	if !strings.HasPrefix(msg, "STATUS=") || len(msg) < len("STATUS=")+10 {
+		t.Errorf("systemd heard %q first, want what is waited for", msg)
 	}
 	first.Get("/readyz").Want(t, 503, "not_ready")
 	for _, n := range g.Others(first) {
 		n.Start()
 	}
-	for strings.HasPrefix(heard, "STATUS=") {
-		heard = s.hears()
+	for strings.HasPrefix(msg, "STATUS=") {
+		msg = s.nextMessage()
 	}
-	if heard != "READY=1\nSTATUS=ready" {
-		t.Fatalf("systemd heard %q, want that it is ready", heard)
+	if msg != "READY=1\nSTATUS=ready" {
+		t.Fatalf("systemd heard %q, want that it is ready", msg)
 	}
 	first.Get("/readyz").Want(t, 200)
 	held := first.Post("/v1/locks/job", "ttl", "1h").Want(t, 201).Body
 	first.Terminate()
-	if heard = s.hears(); heard != "STOPPING=1" {
-		t.Errorf("systemd heard %q, want that it stops", heard)
+	if msg = s.nextMessage(); msg != "STOPPING=1" {
+		t.Errorf("systemd heard %q, want that it stops", msg)
 	}
-	first.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200) // it drains, and its client is still served
+	first.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200) // a draining node still serves its clients
 	first.Delete("/v1/locks/job", "lease", held.Lease).Want(t, 200)
-	wantStopped(t, first)
+	wantCleanExit(t, first)
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// failures is how often each failure of a table is measured.
-const failures = 5
+// samplesPerFailure is the number of times that each failure in a table is measured.
+const samplesPerFailure = 5
 
-// TestTable_TwoRegions measures the table of docs/decide.md. Each sidecar is in a region of its own.
-// Links delay bytes and the set-up of connections, but not the refusal of one. They lose no packets, and
-// there is no TLS, whose handshake would add a round trip to each new connection.
+// TestTable_TwoRegions measures the table in docs/decide.md, with each node in its own region. Links delay data and
+// connection setup, but not the refusal of a connection. There is no packet loss, and no TLS, whose handshake would
+// add a round trip to each new connection.
 func TestTable_TwoRegions(t *testing.T) {
 	var rows strings.Builder
 	for _, c := range []struct {
@@ -41,7 +41,7 @@ func TestTable_TwoRegions(t *testing.T) {
 				locks++
 				began := time.Now()
 				chaos.Until(t, 15*time.Second, "a grant", func() error {
-					a := n.Post(fmt.Sprint("/v1/locks/new-", locks), "ttl", "1h", "lease", ownLease(locks))
+					a := n.Post(fmt.Sprint("/v1/locks/new-", locks), "ttl", "1h", "lease", testLeaseID(locks))
 					if a.Status != 201 && a.Status != 200 {
 						return fmt.Errorf("%s", a)
 					}
@@ -55,7 +55,7 @@ func TestTable_TwoRegions(t *testing.T) {
 			for range 11 {
 				near, far = append(near, grant(leader)), append(far, grant(g.Others(leader)[0]))
 			}
-			for range failures {
+			for range samplesPerFailure {
 				for _, cut := range []bool{false, true} {
 					chaos.Until(t, time.Minute, "a group that survives a failure", func() error {
 						leader = g.Leader()
@@ -72,7 +72,7 @@ func TestTable_TwoRegions(t *testing.T) {
 						separate()
 					} else {
 						leader.Kill()
-						killed = append(killed, grant(other)+c.roundTrip) // the leader's port refuses at once
+						killed = append(killed, grant(other)+c.roundTrip) // the proxy refuses connections without the link's delay
 						leader.Start()
 					}
 					wantHolder(t, other, "job", "me", held.Token)
@@ -89,15 +89,15 @@ func TestTable_TwoRegions(t *testing.T) {
 	t.Logf("docs/decide.md:\n%s", &rows)
 }
 
-// TestTable_LostLock measures the row of sidelock in docs/comparison.md. First only the sidecar of the
-// holder is paused, then the holder too, each until another has the lock.
+// TestTable_LostLock measures sidelock's row in docs/comparison.md. It pauses first only the holder's sidecar and
+// then the holder as well, each time until another client is granted the lock.
 func TestTable_LostLock(t *testing.T) {
 	g := chaos.Start(t, 3)
 	var before, after []time.Duration
-	for range failures {
+	for range samplesPerFailure {
 		for _, machine := range []bool{false, true} {
 			n := g.Others(g.Leader())[0]
-			holder := startApplication(t, fmt.Sprintf("exec env %s=http://%s %s", holderRole, n.API, os.Args[0]))
+			holder := startApplication(t, fmt.Sprintf("exec env %s=http://%s %s", holderEnvVar, n.API, os.Args[0]))
 			holder.await("held")
 			next := g.Others(n)[0].Hold("/v1/locks/job").Begun(t)
 			next.Await(10*time.Second, "queued")

@@ -17,16 +17,16 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// step is one command of a transcript and what the page shows after it.
-type step struct {
-	place   string // page and line
-	command string
-	want    string
-	status  string // in the comment behind the command; "" says nothing
+// transcriptStep is one command of a transcript and the output that the page shows for it.
+type transcriptStep struct {
+	location string // page and line
+	command  string
+	want     string
+	status   string // HTTP status from the command's trailing comment; "" if absent
 }
 
-// transcripts finds the console blocks of a page.
-func transcripts(page, text string) (steps []step) {
+// parseTranscripts returns the steps in a page's console blocks.
+func parseTranscripts(page, text string) (steps []transcriptStep) {
 	inside := false
 	for i, l := range strings.Split(text, "\n") {
 		switch {
@@ -34,7 +34,7 @@ func transcripts(page, text string) (steps []step) {
 			inside = l == "```console"
 		case inside && strings.HasPrefix(l, "$ "):
 			command, comment, _ := strings.Cut(l[2:], " #")
-			steps = append(steps, step{place: fmt.Sprintf("%s:%d", page, i+1), command: strings.TrimSpace(command),
+			steps = append(steps, transcriptStep{location: fmt.Sprintf("%s:%d", page, i+1), command: strings.TrimSpace(command),
 				status: regexp.MustCompile(`\d{3}$`).FindString(comment)})
 		case inside:
 			steps[len(steps)-1].want += l + "\n"
@@ -43,16 +43,16 @@ func transcripts(page, text string) (steps []step) {
 	return steps
 }
 
-// shell runs the commands of a page with a real curl. The page's ports lead to the group's; the
-// page's tokens and lease IDs stand for those that really came, from their first appearance on.
-type shell struct {
-	t      *testing.T
-	home   string
-	bound  *bindings
-	behind []*job // started with &, not waited for
+// transcriptShell runs a page's commands with the real curl. It maps the page's ports to those of the cluster, and
+// binds the page's tokens and lease IDs to the actual ones when they first appear.
+type transcriptShell struct {
+	t          *testing.T
+	home       string
+	bound      *bindings
+	background []*shellJob // started with & and not yet waited for
 }
 
-type job struct {
+type shellJob struct {
 	cmd         *exec.Cmd
 	out, status bytes.Buffer
 	cancel      context.CancelFunc
@@ -60,23 +60,23 @@ type job struct {
 
 const commandTimeout = 60 * time.Second
 
-func newShell(t *testing.T, g *chaos.Group) *shell {
+func newShell(t *testing.T, g *chaos.Group) *transcriptShell {
 	t.Helper()
 	rc := "silent\nshow-error\nwrite-out = \"%{stderr}%{http_code}\"\n"
 	for i, n := range g.Nodes {
 		rc += fmt.Sprintf("connect-to = \"localhost:%d:%s\"\n", 5625+10*i, n.API)
 	}
-	s := &shell{t: t, home: t.TempDir(), bound: newBindings()}
+	s := &transcriptShell{t: t, home: t.TempDir(), bound: newBindings()}
 	if err := os.WriteFile(filepath.Join(s.home, ".curlrc"), []byte(rc), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func (s *shell) start(command string) *job {
+func (s *transcriptShell) start(command string) *shellJob {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
-	j := &job{cmd: exec.CommandContext(ctx, "sh", "-c", "exec "+command), cancel: cancel}
+	j := &shellJob{cmd: exec.CommandContext(ctx, "sh", "-c", "exec "+command), cancel: cancel}
 	j.cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "CURL_HOME=" + s.home, "HOME=" + s.home}
 	j.cmd.Stdout, j.cmd.Stderr = &j.out, &j.status
 	if err := j.cmd.Start(); err != nil {
@@ -86,50 +86,50 @@ func (s *shell) start(command string) *job {
 	return j
 }
 
-func (s *shell) run(p step) {
+func (s *transcriptShell) run(p transcriptStep) {
 	s.t.Helper()
 	if p.command == "wait" {
-		if len(s.behind) != 1 {
-			s.t.Fatalf("%s: %d commands run behind", p.place, len(s.behind))
+		if len(s.background) != 1 {
+			s.t.Fatalf("%s: %d commands run behind", p.location, len(s.background))
 		}
-		j := s.behind[0]
-		s.behind = nil
+		j := s.background[0]
+		s.background = nil
 		s.check(p, s.finish(p, j))
 		return
 	}
-	command := s.bound.real(p.command)
+	command := s.bound.substitute(p.command)
 	if behind, ok := strings.CutSuffix(command, "&"); ok {
-		s.behind = append(s.behind, s.start(behind))
+		s.background = append(s.background, s.start(behind))
 		return
 	}
 	compare := func() error { return s.compare(p, s.finish(p, s.start(command))) }
-	if len(s.behind) > 0 && !strings.Contains(command, " -") || strings.Contains(command, "consistency=local") {
-		// The effect of a command in the background, and the news of a replica, may come a little later.
-		chaos.Until(s.t, 10*time.Second, fmt.Sprintf("%s: %s", p.place, command), compare)
+	if len(s.background) > 0 && !strings.Contains(command, " -") || strings.Contains(command, "consistency=local") {
+		// A background command may take effect late, and a local replica may lag, so retry.
+		chaos.Until(s.t, 10*time.Second, fmt.Sprintf("%s: %s", p.location, command), compare)
 		return
 	}
 	if err := compare(); err != nil {
-		s.t.Fatalf("%s: %s\n%v", p.place, command, err)
+		s.t.Fatalf("%s: %s\n%v", p.location, command, err)
 	}
 }
 
-func (s *shell) finish(p step, j *job) *job {
+func (s *transcriptShell) finish(p transcriptStep, j *shellJob) *shellJob {
 	s.t.Helper()
 	defer j.cancel()
 	if err := j.cmd.Wait(); err != nil {
-		s.t.Fatalf("%s: %v: %v: %s", p.place, j.cmd, err, j.status.String())
+		s.t.Fatalf("%s: %v: %v: %s", p.location, j.cmd, err, j.status.String())
 	}
 	return j
 }
 
-func (s *shell) check(p step, j *job) {
+func (s *transcriptShell) check(p transcriptStep, j *shellJob) {
 	s.t.Helper()
 	if err := s.compare(p, j); err != nil {
-		s.t.Fatalf("%s: %s\n%v", p.place, p.command, err)
+		s.t.Fatalf("%s: %s\n%v", p.location, p.command, err)
 	}
 }
 
-func (s *shell) compare(p step, j *job) error {
+func (s *transcriptShell) compare(p transcriptStep, j *shellJob) error {
 	if got := strings.TrimSpace(j.status.String()); p.status == "" || got != p.status {
 		return fmt.Errorf("status %s, the page says %q: %s", got, p.status, j.out.String())
 	}
@@ -150,7 +150,7 @@ func (s *shell) compare(p step, j *job) error {
 	return nil
 }
 
-// matchHead compares headers line by line; … stands for any lines.
+// matchHead compares headers line by line. A line with only an ellipsis matches any number of lines.
 func matchHead(want, got []string) error {
 	for i, w := range want {
 		if w == "…" {
@@ -173,18 +173,18 @@ func matchHead(want, got []string) error {
 	return nil
 }
 
-var number = regexp.MustCompile(`\d+`)
+var digitsPattern = regexp.MustCompile(`\d+`)
 
 func sameHeader(want, got string) bool {
 	if name, _, _ := strings.Cut(want, ":"); name == "Sidelock-Index" || name == "Sidelock-Staleness-Ms" {
-		return number.ReplaceAllString(want, "0") == number.ReplaceAllString(got, "0")
+		return digitsPattern.ReplaceAllString(want, "0") == digitsPattern.ReplaceAllString(got, "0")
 	}
 	return want == got
 }
 
-func (s *shell) end() {
+func (s *transcriptShell) wantNoBackgroundJobs() {
 	s.t.Helper()
-	if len(s.behind) > 0 {
+	if len(s.background) > 0 {
 		s.t.Errorf("the page never waits for what it runs behind")
 	}
 }

@@ -15,21 +15,21 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// longestGap is how long no lock may be granted during an upgrade.
-const longestGap = time.Second
+// maxUpgradeOutage is the longest time for which no lock may be granted during an upgrade.
+const maxUpgradeOutage = time.Second
 
-// upgrade stops a sidecar in order, and starts it again as another release. Then all sidecars must serve:
-// each may forward its commands to another release.
-func upgrade(t *testing.T, g *chaos.Group, n *chaos.Node, program string) {
+// restartWithRelease gracefully stops a node and restarts it with another binary. It then checks that every node
+// serves requests, since each may now forward commands to a different release.
+func restartWithRelease(t *testing.T, g *chaos.Group, n *chaos.Node, program string) {
 	t.Helper()
-	stop(t, n)
+	stopGracefully(t, n)
 	n.Program = program
 	n.Start()
 	n.AwaitReady()
 	for _, n := range g.Nodes {
 		path := "/v1/locks/at-" + n.Name
 		a := n.Post(path, "ttl", "1m").Want(t, 201)
-		if took := a.Got.Sub(a.Sent); took > longestGap {
+		if took := a.Got.Sub(a.Sent); took > maxUpgradeOutage {
 			t.Errorf("a lock at %s after the upgrade took %v", n.Name, took)
 		}
 		n.Get(path+"/history").Want(t, 200)
@@ -49,8 +49,8 @@ func awaitSnapshot(t *testing.T, n *chaos.Node) {
 	})
 }
 
-// callNext calls the operation of the next release, which openapi.yaml does not have.
-func callNext(t *testing.T, n *chaos.Node, lease string) (status int) {
+// callNextReleaseOp calls an operation that exists only in the next release and is therefore not in openapi.yaml.
+func callNextReleaseOp(t *testing.T, n *chaos.Node, lease string) (status int) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+n.API+"/v1/next/"+lease, nil)
 	if err != nil {
@@ -64,10 +64,10 @@ func callNext(t *testing.T, n *chaos.Node, lease string) (status int) {
 	return resp.StatusCode
 }
 
-// TestUpgrade_HalfWayBack_LosesNothing runs two releases in one group: this one, and the next one, which has
-// a further field in each type that is stored or sent. docs/releases.md says how the last release becomes
+// TestUpgrade_PartialDowngrade_KeepsState runs two releases in one cluster: the current one and a simulated next one,
+// which adds a field to every type that is stored or sent. docs/releases.md describes how to use the last release as
 // the old one.
-func TestUpgrade_HalfWayBack_LosesNothing(t *testing.T) {
+func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	t.Parallel()
 	old, next := "", chaos.Build(t, "", "nextrelease")
 	level := int(lease.NewestLevel()) + 1
@@ -79,14 +79,14 @@ func TestUpgrade_HalfWayBack_LosesNothing(t *testing.T) {
 	g.AwaitReady()
 	tr := startTraffic(t, g.Nodes...)
 	for _, n := range g.Nodes {
-		tr.holdAt(n)
+		tr.addStreamHolder(n)
 	}
-	tr.renewed()
+	tr.addRenewingHolder()
 	for _, n := range g.Nodes {
-		upgrade(t, g, n, next)
+		restartWithRelease(t, g, n, next)
 		awaitSnapshot(t, n)
 	}
-	if status := callNext(t, g.Nodes[0], ownLease(0)); status != 400 {
+	if status := callNextReleaseOp(t, g.Nodes[0], testLeaseID(0)); status != 400 {
 		t.Errorf("the operation of the next release, just after the upgrade: %d", status)
 	}
 	status := func(want string) {
@@ -101,14 +101,14 @@ func TestUpgrade_HalfWayBack_LosesNothing(t *testing.T) {
 	status(fmt.Sprintf("level %d starts in ", level))
 	for _, program := range []string{old, next} {
 		for _, n := range g.Nodes[:2] {
-			upgrade(t, g, n, program)
+			restartWithRelease(t, g, n, program)
 		}
 		if program == old {
 			status("Upgrade n1, n2")
 		}
 	}
-	if gap, at := tr.awayFor(tr.begun); gap > longestGap {
-		t.Errorf("no lock was granted for %v, until %v", gap, at.Sub(tr.begun))
+	if gap, at := tr.longestOutage(tr.startedAt); gap > maxUpgradeOutage {
+		t.Errorf("no lock was granted for %v, until %v", gap, at.Sub(tr.startedAt))
 	}
 	tr.finish(g, "an upgrade, half-way back and up again")
 
@@ -125,7 +125,7 @@ func TestUpgrade_HalfWayBack_LosesNothing(t *testing.T) {
 		return nil
 	})
 	made := n.Post("/v1/leases", "ttl", "1h").Want(t, 201).Body.Lease
-	if status := callNext(t, n, made); status != 200 {
+	if status := callNextReleaseOp(t, n, made); status != 200 {
 		t.Errorf("the operation of the next release, a day later: %d", status)
 	}
 	fresh := g.Add("n4", append(chaos.Join(g.Nodes...), "--cluster-size", "3")...)
@@ -136,7 +136,7 @@ func TestUpgrade_HalfWayBack_LosesNothing(t *testing.T) {
 		}
 		return nil
 	})
-	stop(t, n)
+	stopGracefully(t, n)
 	n.Program = old
 	n.Start()
 	if code := n.Wait(); code != 1 || !strings.Contains(n.Log(), "this data needs v99.0.0 or a later release") {

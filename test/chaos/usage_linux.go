@@ -13,9 +13,9 @@ import (
 
 // Usage is the resource usage of a process.
 type Usage struct {
-	CPU    time.Duration // since its start
+	CPU    time.Duration // total since the process started
 	Files  int           // open file descriptors
-	Memory int64         // bytes resident
+	Memory int64         // resident set size in bytes
 }
 
 // clockTicks is USER_HZ, the unit of times in /proc: 100 a second on every architecture of Linux.
@@ -24,7 +24,7 @@ const clockTicks = 100
 // Usage returns the resource usage of a running node.
 func (n *Node) Usage() (u Usage) {
 	n.t.Helper()
-	dir := fmt.Sprintf("/proc/%d/", n.current().cmd.Process.Pid)
+	dir := fmt.Sprintf("/proc/%d/", n.lastProcess().cmd.Process.Pid)
 	fds, err := os.ReadDir(dir + "fd")
 	if err != nil {
 		n.t.Fatal(err)
@@ -33,10 +33,10 @@ func (n *Node) Usage() (u Usage) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	// The second field is the program's name in parentheses, which may hold anything.
+	// The second field is the program's name in parentheses, which may contain any character.
 	_, rest, _ := strings.Cut(string(stat), ") ")
 	fields := strings.Fields(rest)
-	number := func(field int) int64 { // as proc(5) counts them
+	number := func(field int) int64 { // fields are numbered as in proc(5)
 		v, err := strconv.ParseInt(fields[field-3], 10, 64)
 		if err != nil {
 			n.t.Fatalf("%s: %v", stat, err)
@@ -47,18 +47,18 @@ func (n *Node) Usage() (u Usage) {
 		Memory: number(24) * int64(os.Getpagesize())}
 }
 
-// ResetPeak makes Peak start again at the memory that the node takes now.
+// ResetPeak resets the value reported by Peak to the node's current memory usage.
 func (n *Node) ResetPeak() {
 	n.t.Helper()
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.current().cmd.Process.Pid), []byte("5"), 0); err != nil {
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.lastProcess().cmd.Process.Pid), []byte("5"), 0); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-// Peak returns the most memory that a running node has taken, in bytes.
+// Peak returns the peak resident set size of a running node, in bytes.
 func (n *Node) Peak() int64 {
 	n.t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.current().cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.lastProcess().cmd.Process.Pid))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -71,17 +71,17 @@ func (n *Node) Peak() int64 {
 	return kib << 10
 }
 
-// WakeUps returns how often the node's threads have slept and woken up since they started.
+// WakeUps returns the total number of voluntary context switches of the node's threads.
 func (n *Node) WakeUps() (sum int) {
 	n.t.Helper()
-	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n.current().cmd.Process.Pid))
+	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n.lastProcess().cmd.Process.Pid))
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	for _, file := range files {
 		status, err := os.ReadFile(file)
 		if err != nil {
-			continue // the thread has ended
+			continue // the thread has exited
 		}
 		_, rest, _ := strings.Cut(string(status), "\nvoluntary_ctxt_switches:")
 		line, _, _ := strings.Cut(rest, "\n")
@@ -94,11 +94,11 @@ func (n *Node) WakeUps() (sum int) {
 	return sum
 }
 
-// TimerSlack returns how late the kernel may wake the node's first thread. It returns false if only
-// root may know that.
+// TimerSlack returns the timer slack of the node's main thread, which is how late the kernel may wake it. It returns
+// false if the caller is not permitted to read the value.
 func (n *Node) TimerSlack() (time.Duration, bool) {
 	n.t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", n.current().cmd.Process.Pid))
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/timerslack_ns", n.lastProcess().cmd.Process.Pid))
 	if errors.Is(err, fs.ErrPermission) {
 		return 0, false
 	}

@@ -18,49 +18,48 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// watcher follows the events of a group through one sidecar after another, and keeps all that it
-// was told.
+// watcher subscribes to a cluster's events through one sidecar after another and records every frame.
 type watcher struct {
-	name   string
-	group  *chaos.Group
-	rng    *mathrand.Rand
-	at     int  // the node that it asks
-	stays  bool // it moves only when its stream ends
-	sse    bool
-	params []string
+	name      string
+	cluster   *chaos.Group
+	rng       *mathrand.Rand
+	nodeIndex int  // the node that it currently uses
+	sticky    bool // switch nodes only when the stream breaks
+	sse       bool
+	params    []string
 
-	mu    sync.Mutex
-	after string // the id of the last frame, to resume after
-	told  []segment
-	over  chan struct{}
-	found map[string]chan struct{} // closed when an event of that name has been seen, or its outcome
+	mu       sync.Mutex
+	after    string // the id of the last frame, to resume after
+	segments []eventSegment
+	done     chan struct{}
+	waiters  map[string]chan struct{} // by name; closed once an event or state for that name is seen
 }
 
-// segment is a whole state and the events after it, without a gap.
-type segment struct {
-	state  []chaos.Frame // its parts
+// eventSegment is a complete state followed by a gapless sequence of events.
+type eventSegment struct {
+	state  []chaos.Frame // the frames that make up the state
 	events []chaos.Frame
 }
 
 func newWatcher(g *chaos.Group, name string, at int, params ...string) *watcher {
-	return &watcher{name: name, group: g, at: at, params: params, rng: mathrand.New(mathrand.NewPCG(uint64(at), 5)),
-		over:  make(chan struct{}),
-		found: map[string]chan struct{}{}}
+	return &watcher{name: name, cluster: g, nodeIndex: at, params: params, rng: mathrand.New(mathrand.NewPCG(uint64(at), 5)),
+		done:    make(chan struct{}),
+		waiters: map[string]chan struct{}{}}
 }
 
-// run follows until the context ends.
+// run follows the events until ctx is done.
 func (w *watcher) run(ctx context.Context) {
-	defer close(w.over)
+	defer close(w.done)
 	for ctx.Err() == nil {
-		n := w.group.Nodes[w.at%len(w.group.Nodes)]
-		if w.one(ctx, n) || !w.stays {
-			w.at++
+		n := w.cluster.Nodes[w.nodeIndex%len(w.cluster.Nodes)]
+		if w.followStream(ctx, n) || !w.sticky {
+			w.nodeIndex++
 		}
-		pause(ctx, time.Duration(w.rng.IntN(30))*time.Millisecond)
+		sleep(ctx, time.Duration(w.rng.IntN(30))*time.Millisecond)
 	}
 }
 
-// open asks a node for what comes after all that was told.
+// open opens a stream to n that resumes after the last frame received.
 func (w *watcher) open(n *chaos.Node) *chaos.Stream {
 	headers, params := http.Header{}, w.params
 	if w.sse {
@@ -80,16 +79,15 @@ func (w *watcher) position() string {
 	return w.after
 }
 
-// one follows a stream of a node for as long as it will, and tells whether that did not begin or
-// has ended.
-func (w *watcher) one(ctx context.Context, n *chaos.Node) (failed bool) {
+// followStream reads from one node until it is time to switch. It reports whether the stream failed to open or broke.
+func (w *watcher) followStream(ctx context.Context, n *chaos.Node) (failed bool) {
 	s := w.open(n)
 	defer s.Close()
 	if s.Status != http.StatusOK {
 		return true
 	}
 	until := time.Now().Add(time.Hour)
-	if !w.stays {
+	if !w.sticky {
 		until = time.Now().Add(time.Duration(200+w.rng.IntN(1500)) * time.Millisecond)
 	}
 	for ctx.Err() == nil && time.Now().Before(until) {
@@ -100,73 +98,73 @@ func (w *watcher) one(ctx context.Context, n *chaos.Node) (failed bool) {
 		case err != nil:
 			return true
 		}
-		w.take(f)
+		w.recordFrame(f)
 	}
 	return false
 }
 
-// take keeps one frame.
-func (w *watcher) take(f chaos.Frame) {
+// recordFrame records one frame.
+func (w *watcher) recordFrame(f chaos.Frame) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch f.Event {
 	case "state":
-		if n := len(w.told); n == 0 || len(w.told[n-1].events) > 0 || !last(w.told[n-1].state).More {
-			w.told = append(w.told, segment{})
+		if n := len(w.segments); n == 0 || len(w.segments[n-1].events) > 0 || !lastFrame(w.segments[n-1].state).More {
+			w.segments = append(w.segments, eventSegment{})
 		}
-		now := &w.told[len(w.told)-1]
+		now := &w.segments[len(w.segments)-1]
 		now.state = append(now.state, f)
 		for _, l := range f.Locks {
-			w.saw(l.Name)
+			w.notifySeen(l.Name)
 		}
 	case "alive":
 	default:
-		if len(w.told) == 0 {
-			w.told = append(w.told, segment{}) // which check will not like
+		if len(w.segments) == 0 {
+			w.segments = append(w.segments, eventSegment{}) // checkSegment reports this as an error
 		}
-		now := &w.told[len(w.told)-1]
+		now := &w.segments[len(w.segments)-1]
 		now.events = append(now.events, f)
-		w.saw(f.Name)
+		w.notifySeen(f.Name)
 	}
 	if f.ID != "" {
 		w.after = f.ID
 	}
 }
 
-// saw is called with the name of an event, or of a lock in a state: then the event is among those
-// before it.
-func (w *watcher) saw(name string) {
-	if c := w.found[name]; c != nil {
+// notifySeen is called with the name in an event or of a lock in a state. In the latter case, the awaited event
+// preceded the state.
+func (w *watcher) notifySeen(name string) {
+	if c := w.waiters[name]; c != nil {
 		close(c)
-		delete(w.found, name)
+		delete(w.waiters, name)
 	}
 }
 
-func last(frames []chaos.Frame) chaos.Frame { return frames[len(frames)-1] }
+func lastFrame(frames []chaos.Frame) chaos.Frame { return frames[len(frames)-1] }
 
-// sees returns a channel that is closed once an event of a name has been seen, or what came of it.
-func (w *watcher) sees(name string) <-chan struct{} {
+// whenSeen returns a channel that is closed once the watcher has seen an event for name, or a state that includes it.
+func (w *watcher) whenSeen(name string) <-chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c := make(chan struct{})
-	w.found[name] = c
+	w.waiters[name] = c
 	return c
 }
 
-// watched compares what watchers were told.
-type watched struct {
+// eventChecker cross-checks the frames that the watchers received.
+type eventChecker struct {
 	t      testing.TB
 	byID   map[string]chaos.Frame
 	sorted []chaos.Frame // all events that any of them saw
 }
 
-// compare checks that all watchers were told the same events, in order, each once, and none missing
-// after a state.
-func compare(t testing.TB, all []*watcher) *watched {
+// compareWatchers checks that all watchers received the same events in order, with no duplicates and no gaps after a
+// state.
+func compareWatchers(t testing.TB, watchers []*watcher) *eventChecker {
 	t.Helper()
-	c := &watched{t: t, byID: map[string]chaos.Frame{}}
-	for _, w := range all {
-		for _, s := range w.told {
+	c := &eventChecker{t: t, byID: map[string]chaos.Frame{}}
+	for _, w := range watchers {
+		for _, s := range w.segments {
 			for _, e := range s.events {
 				if other, ok := c.byID[e.ID]; ok && other.Raw != e.Raw {
 					t.Errorf("%s was told %s, another %s", w.name, e.Raw, other.Raw)
@@ -179,22 +177,22 @@ func compare(t testing.TB, all []*watcher) *watched {
 		c.sorted = append(c.sorted, e)
 	}
 	slices.SortFunc(c.sorted, func(a, b chaos.Frame) int { return compareIDs(a.ID, b.ID) })
-	for _, w := range all {
+	for _, w := range watchers {
 		before := ""
-		for _, s := range w.told {
-			before = c.segment(w, s, before)
+		for _, s := range w.segments {
+			before = c.checkSegment(w, s, before)
 		}
 	}
 	return c
 }
 
-// segment checks one segment that began behind a position, and returns where it ended.
-func (c *watched) segment(w *watcher, s segment, before string) (end string) {
+// checkSegment checks a segment that must start after the position before, and returns its last position.
+func (c *eventChecker) checkSegment(w *watcher, s eventSegment, before string) (end string) {
 	if len(s.state) == 0 {
 		c.t.Errorf("%s was told events before any state", w.name)
 		return before
 	}
-	begin := last(s.state)
+	begin := lastFrame(s.state)
 	if begin.More || begin.ID == "" {
 		c.t.Errorf("%s: a state that never ended, with %d parts and %d events after it", w.name, len(s.state), len(s.events))
 		return before
@@ -202,7 +200,7 @@ func (c *watched) segment(w *watcher, s segment, before string) (end string) {
 	if before != "" && compareIDs(begin.ID, before) <= 0 {
 		c.t.Errorf("%s: a state as of %s after the event %s", w.name, begin.ID, before)
 	}
-	c.holders(w, s)
+	c.checkHolders(w, s)
 	at, _ := slices.BinarySearchFunc(c.sorted, begin.ID,
 		func(e chaos.Frame, id string) int { return cmp.Or(compareIDs(e.ID, id), 1) })
 	end = begin.ID
@@ -221,11 +219,11 @@ func (c *watched) segment(w *watcher, s segment, before string) (end string) {
 	return end
 }
 
-// holders compares the holders in a state with what the events before it come to.
-func (c *watched) holders(w *watcher, s segment) {
+// checkHolders compares the holders in a state with those implied by the preceding events.
+func (c *eventChecker) checkHolders(w *watcher, s eventSegment) {
 	want, have := map[string]uint64{}, map[string]uint64{}
 	for _, e := range c.sorted {
-		if compareIDs(e.ID, last(s.state).ID) > 0 {
+		if compareIDs(e.ID, lastFrame(s.state).ID) > 0 {
 			break
 		}
 		switch e.Event {
@@ -243,7 +241,7 @@ func (c *watched) holders(w *watcher, s segment) {
 		}
 	}
 	if fmt.Sprint(want) != fmt.Sprint(have) {
-		c.t.Errorf("%s: the state as of %s has holders %v, the events before come to %v", w.name, last(s.state).ID, have,
+		c.t.Errorf("%s: the state as of %s has holders %v, the events before come to %v", w.name, lastFrame(s.state).ID, have,
 			want)
 	}
 }

@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-// Wire is a proxy between clients and a sidecar's API. It can be cut like a link, and ends with its
-// test.
+// Wire is a proxy between clients and a sidecar's API. It can be cut like a link, and is closed when the test
+// finishes.
 type Wire struct {
 	Addr string
 	gate *gate
 }
 
-// StartWire starts a proxy that leads to an address.
+// StartWire starts a proxy that forwards to the given address.
 func StartWire(t testing.TB, to string) *Wire {
 	t.Helper()
 	w := &Wire{gate: newGate()}
@@ -21,8 +21,8 @@ func StartWire(t testing.TB, to string) *Wire {
 	return w
 }
 
-// Cut holds back every byte. Both sides see an open connection without data.
+// Cut stalls all traffic. Both sides see an open but idle connection.
 func (w *Wire) Cut() { w.gate.set(func(g *gate) { g.cut = true }) }
 
-// Heal undoes Cut. The bytes that were held back arrive.
+// Heal undoes Cut. The stalled bytes are delivered.
 func (w *Wire) Heal() { w.gate.set(func(g *gate) { g.cut = false }) }

@@ -11,35 +11,35 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// stream holds a name for as long as a connection lasts. When the connection breaks, the client
-// goes on at another sidecar, or gives up.
-func (w *worker) stream(ctx context.Context, name string) {
-	g, ttl, wait, pairs := w.begin(name)
+// runStream holds a resource with a stream. If the connection breaks, the client either resumes on another sidecar or
+// gives up.
+func (w *worker) runStream(ctx context.Context, name string) {
+	g, ttl, wait, pairs := w.newAttempt(name)
 	g.streamed = true
-	s := w.open(g, append(pairs, "wait", wait.String())...)
+	s := w.openHold(g, append(pairs, "wait", wait.String())...)
 	defer func() { s.Close() }()
 	if s.Status != http.StatusOK || !w.awaitGrant(s, g, wait) {
 		return
 	}
 	w.h.mu.Lock()
 	w.h.grants = append(w.h.grants, g)
-	w.h.wrote(g.from)
+	w.h.recordAck(g.grantedAt)
 	w.h.mu.Unlock()
 	times := 1 + w.rng.IntN(5)
 	if w.rng.IntN(6) == 0 {
-		times += 15 // long enough to see a fault through
+		times += 15 // long enough to span a fault
 	}
 	for range times {
-		w.h.write(g)
-		switch err := w.listen(s, g, w.between(time.Millisecond, 300*time.Millisecond)); {
+		w.h.fencedWrite(g)
+		switch err := w.readFrames(s, g, w.randomDuration(time.Millisecond, 300*time.Millisecond)); {
 		case errors.Is(err, chaos.ErrQuiet):
 		case errors.Is(err, errLost):
 			return
-		default: // the sidecar has gone
-			w.ends(g, ttl)
+		default: // the sidecar is down
+			w.recordRenewalsStopped(g, ttl)
 			s.Close()
 			if w.rng.IntN(3) == 0 {
-				w.h.write(g)
+				w.h.fencedWrite(g)
 				return
 			}
 			again := w.resume(ctx, g, pairs)
@@ -49,10 +49,10 @@ func (w *worker) stream(ctx context.Context, name string) {
 			s = again
 		}
 	}
-	w.h.write(g)
+	w.h.fencedWrite(g)
 	w.h.mu.Lock()
-	if now := time.Now(); now.Before(g.until) {
-		g.until = now
+	if now := time.Now(); now.Before(g.safeUntil) {
+		g.safeUntil = now
 	}
 	g.released = true
 	w.h.mu.Unlock()
@@ -61,27 +61,28 @@ func (w *worker) stream(ctx context.Context, name string) {
 	}
 }
 
-func (w *worker) open(g *grant, pairs ...string) *chaos.Stream {
-	s := w.any().Impatient(patience).Hold("/v1/"+g.name, pairs...)
-	w.count(s.Answer, "GET") // it writes when it is granted
+func (w *worker) openHold(g *observedGrant, pairs ...string) *chaos.Stream {
+	s := w.randomNode().Impatient(requestTimeout).Hold("/v1/"+g.name, pairs...)
+	w.countOutcome(s.Answer, "GET") // counted as a write only when granted
 	return s
 }
 
-// awaitGrant follows a stream in line. A client that loses patience hangs up.
-func (w *worker) awaitGrant(s *chaos.Stream, g *grant, wait time.Duration) bool {
-	for first, end := true, time.Now().Add(wait+patience); ; first = false {
+// awaitGrant reads the stream until the resource is granted. It returns false if the stream breaks, the claim is
+// lost, or the wait times out.
+func (w *worker) awaitGrant(s *chaos.Stream, g *observedGrant, wait time.Duration) bool {
+	for first, end := true, time.Now().Add(wait+requestTimeout); ; first = false {
 		f, err := s.Next(time.Until(end))
 		if err != nil {
 			return false
 		}
 		switch f.Event {
 		case "held", "leading":
-			g.token, g.from = f.Token, f.At
+			g.token, g.grantedAt = f.Token, f.At
 			if first {
-				g.index, g.plain = s.Index(), true
+				g.index, g.immediate = s.Index(), true
 			}
 			w.h.mu.Lock()
-			w.heard(g, f)
+			w.recordDeadline(g, f)
 			w.h.mu.Unlock()
 			return true
 		case "lost":
@@ -90,26 +91,27 @@ func (w *worker) awaitGrant(s *chaos.Stream, g *grant, wait time.Duration) bool 
 	}
 }
 
-// heard notes a deadline that was told.
-func (w *worker) heard(g *grant, f chaos.Frame) {
-	g.until = f.Deadline()
-	g.kept = g.until
-	g.ends = f.At.Add(time.Hour) // the sidecar renews
+// recordDeadline records the deadline carried by a frame.
+func (w *worker) recordDeadline(g *observedGrant, f chaos.Frame) {
+	g.safeUntil = f.Deadline()
+	g.earliestExpiry = g.safeUntil
+	g.latestExpiry = f.At.Add(time.Hour) // the sidecar keeps renewing
 }
 
-// ends notes that nobody renews any more.
-func (w *worker) ends(g *grant, ttl time.Duration) {
+// recordRenewalsStopped records that the lease is no longer being renewed.
+func (w *worker) recordRenewalsStopped(g *observedGrant, ttl time.Duration) {
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
-	g.ends = time.Now().Add(ttl)
+	g.latestExpiry = time.Now().Add(ttl)
 }
 
-// errLost ends a stream that has said so.
+// errLost is returned when a stream delivers a "lost" frame.
 var errLost = errors.New("lost")
 
-// listen takes in what a stream says for a while; ErrQuiet is the good outcome.
-func (w *worker) listen(s *chaos.Stream, g *grant, while time.Duration) error {
-	for end := time.Now().Add(while); ; {
+// readFrames processes the stream's frames for the given duration. It returns ErrQuiet if the stream is still healthy
+// afterward.
+func (w *worker) readFrames(s *chaos.Stream, g *observedGrant, duration time.Duration) error {
+	for end := time.Now().Add(duration); ; {
 		f, err := s.Next(time.Until(end))
 		if err != nil {
 			return err
@@ -117,17 +119,17 @@ func (w *worker) listen(s *chaos.Stream, g *grant, while time.Duration) error {
 		w.h.mu.Lock()
 		switch f.Event {
 		case "alive", "jeopardy":
-			w.heard(g, f)
+			w.recordDeadline(g, f)
 			if f.Event == "jeopardy" {
 				w.h.warned++
 			}
 		case "lost":
-			if f.At.Before(g.until) {
-				w.h.violate("%s: token %d was told lost %s before the last deadline: %s", g.name, g.token, g.until.Sub(f.At), f)
+			if f.At.Before(g.safeUntil) {
+				w.h.addViolation("%s: token %d was told lost %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(f.At), f)
 			}
 			err = errLost
 		default:
-			w.h.violate("%s: token %d was told %s", g.name, g.token, f)
+			w.h.addViolation("%s: token %d was told %s", g.name, g.token, f)
 		}
 		w.h.mu.Unlock()
 		if err != nil {
@@ -136,13 +138,13 @@ func (w *worker) listen(s *chaos.Stream, g *grant, while time.Duration) error {
 	}
 }
 
-// resume goes on with the same lease at another sidecar, for as long as the last deadline allows.
-func (w *worker) resume(ctx context.Context, g *grant, pairs []string) *chaos.Stream {
-	for ctx.Err() == nil && time.Now().Before(g.until) {
-		s := w.open(g, pairs...)
+// resume tries to reopen the hold with the same lease on any sidecar until the last deadline passes.
+func (w *worker) resume(ctx context.Context, g *observedGrant, pairs []string) *chaos.Stream {
+	for ctx.Err() == nil && time.Now().Before(g.safeUntil) {
+		s := w.openHold(g, pairs...)
 		if s.Status == http.StatusOK {
-			if f, err := s.Next(patience); err == nil {
-				if w.goesOn(g, f) {
+			if f, err := s.Next(requestTimeout); err == nil {
+				if w.checkResumed(g, f) {
 					return s
 				}
 				s.Close()
@@ -152,31 +154,31 @@ func (w *worker) resume(ctx context.Context, g *grant, pairs []string) *chaos.St
 		s.Close()
 		if s.Status == http.StatusGone {
 			w.h.mu.Lock()
-			if s.Got.Before(g.until) {
-				w.h.violate("%s: token %d was gone %s before the last deadline: %s", g.name, g.token, g.until.Sub(s.Got), s.Answer)
+			if s.Got.Before(g.safeUntil) {
+				w.h.addViolation("%s: token %d was gone %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(s.Got), s.Answer)
 			}
 			w.h.mu.Unlock()
 			return nil
 		}
-		pause(ctx, 20*time.Millisecond)
+		sleep(ctx, 20*time.Millisecond)
 	}
 	return nil
 }
 
-// goesOn checks the first frame of a stream that was resumed.
-func (w *worker) goesOn(g *grant, f chaos.Frame) bool {
+// checkResumed checks the first frame of a resumed stream and reports whether the resource is still held.
+func (w *worker) checkResumed(g *observedGrant, f chaos.Frame) bool {
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
 	if f.Event == "held" || f.Event == "leading" {
 		if f.Token != g.token {
-			w.h.violate("%s: token %d was resumed as %s", g.name, g.token, f)
+			w.h.addViolation("%s: token %d was resumed as %s", g.name, g.token, f)
 		}
-		w.heard(g, f)
+		w.recordDeadline(g, f)
 		w.h.resumed++
 		return true
 	}
-	if f.At.Before(g.until) {
-		w.h.violate("%s: token %d was resumed %s before its last deadline as %s", g.name, g.token, g.until.Sub(f.At), f)
+	if f.At.Before(g.safeUntil) {
+		w.h.addViolation("%s: token %d was resumed %s before its last deadline as %s", g.name, g.token, g.safeUntil.Sub(f.At), f)
 	}
 	return false
 }

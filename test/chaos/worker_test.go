@@ -19,40 +19,40 @@ import (
 const (
 	hotNames  = 3
 	coldNames = 40
-	// A request to a paused sidecar is given up after this and its wait; its outcome is then unknown.
-	patience = 6 * time.Second
-	settles  = 20 // tries to learn what became of an unknown one
+	// requestTimeout, plus the request's own wait, bounds a request to a paused sidecar. The outcome is then unknown.
+	requestTimeout = 6 * time.Second
+	maxRetries     = 20 // attempts to resolve an unknown outcome
 )
 
-// worker is one client of a random run: it takes locks, or campaigns, by requests or by a stream;
-// it works, renews, dawdles, lets go or forgets to.
+// worker is one client of a randomized run. It acquires locks and campaigns in elections, using plain requests or
+// streams. It then works, renews, and either releases, abandons or overstays the grant.
 type worker struct {
-	id     int
-	rng    *mathrand.Rand
-	group  *chaos.Group
-	circle *circle // whom it asks, where that changes; else it asks the nodes of the group
-	h      *clientHistory
+	id      int
+	rng     *mathrand.Rand
+	cluster *chaos.Group
+	pool    *nodePool // if non-nil, the nodes to use instead of cluster.Nodes
+	h       *clientHistory
 }
 
 func (w *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if w.rng.IntN(4) == 0 {
-			w.look()
+			w.readResource()
 		}
-		switch name := w.name(); w.rng.IntN(4) {
+		switch name := w.randomResource(); w.rng.IntN(4) {
 		case 0:
-			w.stream(ctx, name)
+			w.runStream(ctx, name)
 		default:
 			if g := w.acquire(name); g != nil {
 				w.hold(ctx, g)
 			}
 		}
-		pause(ctx, time.Duration(w.rng.IntN(30))*time.Millisecond)
+		sleep(ctx, time.Duration(w.rng.IntN(30))*time.Millisecond)
 	}
 }
 
-// pause is how a client spends its time; nothing waits for it.
-func pause(ctx context.Context, d time.Duration) {
+// sleep waits for d or until ctx is done. It simulates the passage of time and is not meant for synchronization.
+func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -61,12 +61,12 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-func (w *worker) between(least, most time.Duration) time.Duration {
-	return (least + time.Duration(w.rng.Int64N(int64(most-least)))).Round(time.Millisecond)
+func (w *worker) randomDuration(lo, hi time.Duration) time.Duration {
+	return (lo + time.Duration(w.rng.Int64N(int64(hi-lo)))).Round(time.Millisecond)
 }
 
-// name is a lock or an election, as it stands in a path.
-func (w *worker) name() string {
+// randomResource returns a random lock or election as a path relative to /v1/.
+func (w *worker) randomResource() string {
 	space := "locks"
 	if w.rng.IntN(4) == 0 {
 		space = "elections"
@@ -77,99 +77,100 @@ func (w *worker) name() string {
 	return fmt.Sprintf("%s/cold-%d", space, w.rng.IntN(coldNames))
 }
 
-func (w *worker) any() *chaos.Node {
-	if w.circle != nil {
-		return w.circle.any(w.rng)
+func (w *worker) randomNode() *chaos.Node {
+	if w.pool != nil {
+		return w.pool.pick(w.rng)
 	}
-	return w.group.Nodes[w.rng.IntN(len(w.group.Nodes))]
+	return w.cluster.Nodes[w.rng.IntN(len(w.cluster.Nodes))]
 }
 
-// ask sends one request through any sidecar and counts how it went.
-func (w *worker) ask(within time.Duration, method, path string, pairs ...string) chaos.Answer {
+// send sends one request through a random sidecar and counts its outcome.
+func (w *worker) send(within time.Duration, method, path string, pairs ...string) chaos.Answer {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	a := w.any().Ask(ctx, method, path, pairs...)
-	w.count(a, method)
+	a := w.randomNode().Ask(ctx, method, path, pairs...)
+	w.countOutcome(a, method)
 	return a
 }
 
-func (w *worker) count(a chaos.Answer, method string) {
+func (w *worker) countOutcome(a chaos.Answer, method string) {
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
 	switch {
-	case unknown(a):
+	case isOutcomeUnknown(a):
 		w.h.unknown++
-	case refused(a):
+	case isConnRefused(a):
 		w.h.failed++
 	case a.Status < 300:
 		w.h.ok++
 		if method != "GET" {
-			w.h.wrote(a.Got)
+			w.h.recordAck(a.Got)
 		}
 	default:
 		w.h.failed++
 		if a.Status >= 500 && a.Status != 503 {
-			w.h.violate("%s", a)
+			w.h.addViolation("%s", a)
 		}
 	}
 }
 
-// unknown says that a request may have had an effect. One that found no process to take it has not.
-func unknown(a chaos.Answer) bool { return a.Err != nil && !refused(a) || a.Status == 504 }
+// isOutcomeUnknown reports whether a failed request may have taken effect. A request whose connection was refused
+// cannot have.
+func isOutcomeUnknown(a chaos.Answer) bool {
+	return a.Err != nil && !isConnRefused(a) || a.Status == 504
+}
 
-func refused(a chaos.Answer) bool { return errors.Is(a.Err, syscall.ECONNREFUSED) }
+func isConnRefused(a chaos.Answer) bool { return errors.Is(a.Err, syscall.ECONNREFUSED) }
 
-// begin draws what a client asks for.
-func (w *worker) begin(name string) (g *grant, ttl, wait time.Duration, pairs []string) {
-	g = &grant{name: name, lease: rand.Text(), client: w.id, asked: time.Now()}
-	ttl = w.between(time.Second, 3*time.Second)
+// newAttempt chooses the parameters of an acquire request at random.
+func (w *worker) newAttempt(name string) (g *observedGrant, ttl, wait time.Duration, pairs []string) {
+	g = &observedGrant{name: name, lease: rand.Text(), client: w.id, requestedAt: time.Now()}
+	ttl = w.randomDuration(time.Second, 3*time.Second)
 	if w.rng.IntN(2) == 0 {
-		wait = w.between(100*time.Millisecond, 3*time.Second)
+		wait = w.randomDuration(100*time.Millisecond, 3*time.Second)
 	}
 	return g, ttl, wait, []string{"lease", g.lease, "ttl", ttl.String(), "owner", fmt.Sprint("client-", w.id)}
 }
 
-// acquire returns what the client holds now, or nil. An unknown outcome is repeated until it is
-// known.
-func (w *worker) acquire(name string) *grant {
-	g, ttl, wait, pairs := w.begin(name)
+// acquire returns the grant, or nil if the resource was not acquired. It retries a request whose outcome is unknown.
+func (w *worker) acquire(name string) *observedGrant {
+	g, ttl, wait, pairs := w.newAttempt(name)
 	path, first := "/v1/"+g.name, pairs
 	if !isElection(name) {
 		first = append(slices.Clone(pairs), "wait", wait.String())
 	}
-	a := w.ask(wait+patience, "POST", path, first...)
-	g.plain = (wait == 0 || isElection(name)) && !unknown(a)
-	if unknown(a) {
-		a = w.settle("POST", path, pairs...)
+	a := w.send(wait+requestTimeout, "POST", path, first...)
+	g.immediate = (wait == 0 || isElection(name)) && !isOutcomeUnknown(a)
+	if isOutcomeUnknown(a) {
+		a = w.sendWithRetry("POST", path, pairs...)
 	}
 	if a.Body.State == "standby" {
-		g.plain, wait = false, max(wait, time.Millisecond)
-		a = w.standBy(g, wait)
+		g.immediate, wait = false, max(wait, time.Millisecond)
+		a = w.awaitLeadership(g, wait)
 	}
 	if a.Status != 201 && a.Status != 200 || a.Body.Token == 0 {
 		return nil
 	}
-	g.token, g.index, g.from = a.Body.Token, a.Index(), a.Got
-	g.until = a.Sent.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
-	g.ends, g.kept = a.Got.Add(ttl), a.Sent.Add(ttl)
+	g.token, g.index, g.grantedAt = a.Body.Token, a.Index(), a.Got
+	g.safeUntil = a.Sent.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
+	g.latestExpiry, g.earliestExpiry = a.Got.Add(ttl), a.Sent.Add(ttl)
 	if wait > 0 {
-		g.until, g.kept = a.Got, a.Got // see below
+		g.safeUntil, g.earliestExpiry = a.Got, a.Got // see below
 	}
 	w.h.mu.Lock()
 	w.h.grants = append(w.h.grants, g)
 	w.h.mu.Unlock()
 	if wait > 0 {
-		// The answer may have lain somewhere while its sidecar was paused: a waiter renews before it
-		// begins.
+		// The response may have been delayed by a paused sidecar, so a waiter renews before it starts working.
 		w.renew(g)
 	}
 	return g
 }
 
-// standBy waits for a candidate to lead, and gives up the place if it does not come to that.
-func (w *worker) standBy(g *grant, wait time.Duration) (a chaos.Answer) {
+// awaitLeadership waits for a candidate to be elected, and withdraws it if the wait times out.
+func (w *worker) awaitLeadership(g *observedGrant, wait time.Duration) (a chaos.Answer) {
 	for end := time.Now().Add(wait); ; {
-		a = w.ask(time.Second+patience, "PUT", "/v1/"+g.name, "lease", g.lease, "wait",
+		a = w.send(time.Second+requestTimeout, "PUT", "/v1/"+g.name, "lease", g.lease, "wait",
 			min(wait, 500*time.Millisecond).String())
 		switch {
 		case a.Status == 200 && a.Body.State == "leading":
@@ -177,93 +178,93 @@ func (w *worker) standBy(g *grant, wait time.Duration) (a chaos.Answer) {
 		case a.Status == 409 || a.Status == 410:
 			return a
 		case time.Now().After(end):
-			w.settle("DELETE", "/v1/"+g.name, "lease", g.lease)
+			w.sendWithRetry("DELETE", "/v1/"+g.name, "lease", g.lease)
 			return chaos.Answer{}
 		}
 	}
 }
 
-// renew prolongs a grant. That it is lost before its safe deadline is a violation.
-func (w *worker) renew(g *grant) (held bool) {
-	a := w.ask(patience, "PUT", "/v1/"+g.name, "lease", g.lease)
+// renew renews a grant. Losing the grant before its safe deadline is a violation.
+func (w *worker) renew(g *observedGrant) (held bool) {
+	a := w.send(requestTimeout, "PUT", "/v1/"+g.name, "lease", g.lease)
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
 	switch {
 	case a.Status == 200:
 		if a.Body.Token != g.token {
-			w.h.violate("%s: a renewal changed token %d to %d", g.name, g.token, a.Body.Token)
+			w.h.addViolation("%s: a renewal changed token %d to %d", g.name, g.token, a.Body.Token)
 		}
-		g.until = a.Sent.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
+		g.safeUntil = a.Sent.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
 		ttl := time.Duration(a.Body.TTL) * time.Millisecond
-		g.ends, g.kept = a.Got.Add(ttl), a.Sent.Add(ttl)
+		g.latestExpiry, g.earliestExpiry = a.Got.Add(ttl), a.Sent.Add(ttl)
 		return true
 	case a.Status == 409 || a.Status == 410:
-		if a.Got.Before(g.until) {
-			w.h.violate("%s: token %d was lost %s before its safe deadline: %s", g.name, g.token, g.until.Sub(a.Got), a)
+		if a.Got.Before(g.safeUntil) {
+			w.h.addViolation("%s: token %d was lost %s before its safe deadline: %s", g.name, g.token, g.safeUntil.Sub(a.Got), a)
 		}
 		return false
-	case unknown(a):
-		// It may have been renewed: it ends later than this client can say.
-		g.ends = a.Got.Add(time.Hour)
+	case isOutcomeUnknown(a):
+		// The renewal may have succeeded, so the client has no upper bound for the expiry.
+		g.latestExpiry = a.Got.Add(time.Hour)
 	}
 	return true
 }
 
-// hold works under a grant.
-func (w *worker) hold(ctx context.Context, g *grant) {
+// hold simulates work while holding a grant.
+func (w *worker) hold(ctx context.Context, g *observedGrant) {
 	for range w.rng.IntN(4) {
-		w.h.write(g)
-		pause(ctx, w.between(time.Millisecond, 150*time.Millisecond))
+		w.h.fencedWrite(g)
+		sleep(ctx, w.randomDuration(time.Millisecond, 150*time.Millisecond))
 		if !w.renew(g) {
 			return
 		}
 	}
-	w.h.write(g)
+	w.h.fencedWrite(g)
 	switch w.rng.IntN(10) {
-	case 0, 1: // forgets to release
-	case 2: // is paused itself, and wakes up after its deadline
-		pause(ctx, time.Until(g.until)+w.between(0, 1500*time.Millisecond))
-		w.h.write(g)
+	case 0, 1: // abandon the grant without releasing it
+	case 2: // stall, and write again after the deadline
+		sleep(ctx, time.Until(g.safeUntil)+w.randomDuration(0, 1500*time.Millisecond))
+		w.h.fencedWrite(g)
 	default:
 		w.release(g)
 	}
 }
 
-// release gives the lock back and stops working under it before it says so.
-func (w *worker) release(g *grant) {
+// release marks the grant as no longer in use and then sends the release request.
+func (w *worker) release(g *observedGrant) {
 	w.h.mu.Lock()
-	if now := time.Now(); now.Before(g.until) {
-		g.until = now
+	if now := time.Now(); now.Before(g.safeUntil) {
+		g.safeUntil = now
 	}
 	g.released = true
 	w.h.mu.Unlock()
-	w.settle("DELETE", "/v1/"+g.name, "lease", g.lease)
+	w.sendWithRetry("DELETE", "/v1/"+g.name, "lease", g.lease)
 }
 
-// settle repeats a request through one sidecar after another until its outcome is known.
-func (w *worker) settle(method, path string, pairs ...string) (a chaos.Answer) {
-	for range settles {
-		if a = w.ask(patience, method, path, pairs...); !unknown(a) && !refused(a) && a.Status != 503 {
+// sendWithRetry retries a request through random sidecars until its outcome is known, at most maxRetries times.
+func (w *worker) sendWithRetry(method, path string, pairs ...string) (a chaos.Answer) {
+	for range maxRetries {
+		if a = w.send(requestTimeout, method, path, pairs...); !isOutcomeUnknown(a) && !isConnRefused(a) && a.Status != 503 {
 			return a
 		}
-		pause(context.Background(), w.between(20*time.Millisecond, 100*time.Millisecond))
+		sleep(context.Background(), w.randomDuration(20*time.Millisecond, 100*time.Millisecond))
 	}
 	return a
 }
 
-func (w *worker) look() {
-	name := w.name()
-	path, claim := "/v1/"+name, false
+func (w *worker) readResource() {
+	name := w.randomResource()
+	path, healthCheck := "/v1/"+name, false
 	if isElection(name) && w.rng.IntN(2) == 0 {
-		path, claim = "/health/leader/"+strings.TrimPrefix(name, "elections/"), true
+		path, healthCheck = "/health/leader/"+strings.TrimPrefix(name, "elections/"), true
 	}
-	a := w.ask(patience, "GET", path)
+	a := w.send(requestTimeout, "GET", path)
 	if a.Status != 200 {
 		return
 	}
-	l := look{name: name, claim: claim, sent: a.Sent, got: a.Got}
+	l := observedRead{name: name, healthCheck: healthCheck, sent: a.Sent, received: a.Got}
 	switch {
-	case claim:
+	case healthCheck:
 		l.token = a.Body.Token
 	case a.Body.Leader != nil:
 		l.token = a.Body.Leader.Token
@@ -272,5 +273,5 @@ func (w *worker) look() {
 	}
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
-	w.h.looks = append(w.h.looks, l)
+	w.h.reads = append(w.h.reads, l)
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/sidelock/sidelock/client/locker"
 )
 
-// Storage is a certmagic.Storage that takes its locks from sidelock. All else goes to Files, such
-// as a certmagic.FileStorage on a shared disk. The methods of Locker win, because those of Files
-// are embedded one level deeper.
+// Storage is a certmagic.Storage that uses sidelock for locking and delegates everything else to Files, for example a
+// certmagic.FileStorage on a shared disk. The methods of Locker take precedence because those of Files are embedded
+// one level deeper.
 type Storage struct {
 	Files
 	*locker.Locker

@@ -20,15 +20,15 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// issuer is a certificate authority. Each certificate waits until the test lets it go.
-type issuer struct {
+// fakeIssuer is a certificate authority that blocks each request until the test lets it proceed.
+type fakeIssuer struct {
 	asked chan struct{}
 	issue chan struct{}
 }
 
-func (issuer) IssuerKey() string { return "test" }
+func (fakeIssuer) IssuerKey() string { return "test" }
 
-func (i issuer) Issue(
+func (i fakeIssuer) Issue(
 	_ context.Context, csr *x509.CertificateRequest,
 ) (*certmagic.IssuedCertificate, error) {
 	i.asked <- struct{}{}
@@ -48,8 +48,8 @@ func (i issuer) Issue(
 	return &certmagic.IssuedCertificate{Certificate: text}, nil
 }
 
-// certificates makes a certmagic.Config of one program, whose sidecar is n.
-func certificates(t *testing.T, n *chaos.Node, dir string, ca issuer) *certmagic.Config {
+// newCertMagicConfig returns the certmagic.Config of an application whose sidecar is n.
+func newCertMagicConfig(t *testing.T, n *chaos.Node, dir string, ca fakeIssuer) *certmagic.Config {
 	t.Helper()
 	c, err := client.New("http://" + n.API)
 	if err != nil {
@@ -70,18 +70,18 @@ func certificates(t *testing.T, n *chaos.Node, dir string, ca issuer) *certmagic
 	return config
 }
 
-// TestStorage_TwoProgramsWantCertificate_OneObtainsIt has two programs with sidecars of their own
-// ask for the same certificate.
-func TestStorage_TwoProgramsWantCertificate_OneObtainsIt(t *testing.T) {
+// TestStorage_ConcurrentObtain_IssuesOneCertificate requests the same certificate from two applications, each with
+// its own sidecar.
+func TestStorage_ConcurrentObtain_IssuesOneCertificate(t *testing.T) {
 	t.Parallel()
 	const name = "*.example.com"
 	g := chaos.Start(t, 3)
 	dir := t.TempDir()
-	ca := issuer{make(chan struct{}, 2), make(chan struct{})}
+	ca := fakeIssuer{make(chan struct{}, 2), make(chan struct{})}
 	obtained := make(chan error, 2)
 	programs := []*certmagic.Config{
-		certificates(t, g.Nodes[0], dir, ca),
-		certificates(t, g.Nodes[1], dir, ca),
+		newCertMagicConfig(t, g.Nodes[0], dir, ca),
+		newCertMagicConfig(t, g.Nodes[1], dir, ca),
 	}
 	for _, program := range programs {
 		go func() { obtained <- program.ObtainCertAsync(t.Context(), name) }()

@@ -15,18 +15,18 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestCron_SummerTimeBegins_JobsRunOnce has a time zone of its own, whose summer time begins in two
-// minutes. The job of half past two, which the clock leaves out, is due then. Three machines share one
-// cron, and have a sidecar each.
-func TestCron_SummerTimeBegins_JobsRunOnce(t *testing.T) {
+// TestCron_DaylightSavingStarts_JobsRunOnce uses a custom time zone in which daylight saving time starts in two to
+// three minutes. The clock skips 2:30, so the job scheduled for that time is due at the transition. Three simulated
+// machines share one cron daemon, and each has its own sidecar.
+func TestCron_DaylightSavingStarts_JobsRunOnce(t *testing.T) {
 	testenv.Require(t, "cron", "zic", "unshare")
 	g, dir := chaos.Start(t, 3), t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
 
-	begins := time.Now().UTC().Truncate(time.Minute).Add(3 * time.Minute)
-	east := (26*60 - begins.Hour()*60 - begins.Minute()) % (24 * 60) // minutes
-	date := begins.Add(time.Duration(east) * time.Minute)
-	write(t, path("rules"), fmt.Sprintf("Rule S 2000 only - Jan 1 0:00 0 -\n"+
+	dstStart := time.Now().UTC().Truncate(time.Minute).Add(3 * time.Minute)
+	east := (26*60 - dstStart.Hour()*60 - dstStart.Minute()) % (24 * 60) // minutes
+	date := dstStart.Add(time.Duration(east) * time.Minute)
+	writeFile(t, path("rules"), fmt.Sprintf("Rule S 2000 only - Jan 1 0:00 0 -\n"+
 		"Rule S %s 2:00 1:00 -\nZone Test %d:%02d S TST/TDT\n", date.Format("2006 only - Jan 2"), east/60, east%60))
 	if out, err := exec.Command("zic", "-d", path("zones"), path("rules")).CombinedOutput(); err != nil {
 		t.Fatalf("zic: %v: %s", err, out)
@@ -40,7 +40,7 @@ func TestCron_SummerTimeBegins_JobsRunOnce(t *testing.T) {
 		}
 	}
 	fmt.Fprintf(&table, "2 3 * * * touch %s\n", path("end"))
-	write(t, path("crontabs/root"), table.String())
+	writeFile(t, path("crontabs/root"), table.String())
 	cron := exec.Command("unshare", "--mount", "sh", "-c",
 		`mount --bind "$0/zones/Test" /etc/localtime && mount --bind "$0/crontabs" /var/spool/cron/crontabs && exec cron -f`, dir)
 	cron.Stderr = os.Stderr
@@ -56,15 +56,15 @@ func TestCron_SummerTimeBegins_JobsRunOnce(t *testing.T) {
 		_, err := os.Stat(path("end"))
 		return err
 	})
-	runs, codes := read(t, path("runs")), read(t, path("codes"))
-	nightly, hourly := date.Format("2006-01-02T")+"02:30\n", begins.Format("2006-01-02T15:04Z\n")
+	runs, codes := readFile(t, path("runs")), readFile(t, path("codes"))
+	nightly, hourly := date.Format("2006-01-02T")+"02:30\n", dstStart.Format("2006-01-02T15:04Z\n")
 	if runs != nightly+hourly && runs != hourly+nightly || codes != strings.Repeat("0\n", 6) {
-		t.Errorf("rounds %q with exit codes %q, want %q and %q once each\n%s", runs, codes, nightly, hourly, read(t, path("said")))
+		t.Errorf("rounds %q with exit codes %q, want %q and %q once each\n%s", runs, codes, nightly, hourly, readFile(t, path("said")))
 	}
-	t.Logf("cron ran %q\n%s", runs, read(t, path("said")))
+	t.Logf("cron ran %q\n%s", runs, readFile(t, path("said")))
 }
 
-func write(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-func read(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {

@@ -1,4 +1,3 @@
-// Package compat holds the tests of sidelock with lock clients and schedulers that others wrote,
-// and the examples for them. It is a module of its own, so that sidelock does not depend on any of
-// them.
+// Package compat tests sidelock against third-party lock clients and schedulers, and contains the example adapters
+// for them. It is a separate module so that sidelock does not depend on any of them.
 package compat

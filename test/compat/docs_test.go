@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestPage_Declarations_AreTested compares the Go declarations on a page with the code of this
+// TestDocs_Declarations_MatchCode checks that the Go declarations in docs/existing-clients.md appear verbatim in this
 // package.
-func TestPage_Declarations_AreTested(t *testing.T) {
+func TestDocs_Declarations_MatchCode(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/existing-clients.md")
 	if err != nil {

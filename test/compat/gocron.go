@@ -10,8 +10,8 @@ import (
 	"github.com/sidelock/sidelock/client/elector"
 )
 
-// RunOnLeader runs job every second until ctx ends, on the program that leads the election
-// "reports". The job takes less time than the grace, so that it never runs on two machines at once.
+// RunOnLeader runs job every second until ctx is done, on whichever instance leads the election "reports". The job
+// must take less time than the grace period, so that it never runs on two machines concurrently.
 func RunOnLeader(ctx context.Context, c *client.Client, job func()) error {
 	leader, err := elector.Start(c, "reports", "", client.HoldOptions{
 		TTL:   5 * time.Second, // until another program leads if this machine fails
@@ -37,8 +37,8 @@ func RunOnLeader(ctx context.Context, c *client.Client, job func()) error {
 	return nil
 }
 
-// JobLocker is a gocron.Locker for jobs that start at whole minutes, as those of gocron.CronJob do. The
-// minute names the round. So a scheduler whose clock is slow does not run a job again.
+// JobLocker is a gocron.Locker for jobs that start on whole minutes, like those of gocron.CronJob. The minute
+// identifies the round, so a scheduler with a slow clock does not run a job a second time.
 type JobLocker struct{ Client *client.Client }
 
 // Lock takes the lock of a job, or returns an error if another scheduler runs it or has done it.

@@ -17,10 +17,12 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// schedulerRole is set in the process of a scheduler, to the address of its sidecar.
-const schedulerRole = "SIDELOCK_TEST_SCHEDULER"
+// schedulerEnv is the environment variable that makes the test binary run as a scheduler. Its value is the address of
+// the sidecar.
+const schedulerEnv = "SIDELOCK_TEST_SCHEDULER"
 
-// schedulerMain runs a job that records its begin and its end in a file, until standard input ends.
+// schedulerMain schedules a job that logs its start and finish to the file record. It returns when standard input is
+// closed.
 func schedulerMain(sidecar, name, record string) {
 	c, err := client.New(sidecar)
 	if err != nil {
@@ -45,13 +47,13 @@ func schedulerMain(sidecar, name, record string) {
 	}
 }
 
-// startScheduler starts a scheduler beside a sidecar, and returns a function that kills it.
+// startScheduler starts a scheduler process that uses sidecar n, and returns a function that kills it.
 func startScheduler(t *testing.T, n *chaos.Node, record string) (kill func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], n.Name, record)
-	cmd.Env = append(os.Environ(), schedulerRole+"=http://"+n.API)
+	cmd.Env = append(os.Environ(), schedulerEnv+"=http://"+n.API)
 	cmd.Stderr = os.Stderr
-	input, err := cmd.StdinPipe() // it ends with this process
+	input, err := cmd.StdinPipe() // so that the child exits with this process
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,20 +67,20 @@ func startScheduler(t *testing.T, n *chaos.Node, record string) (kill func()) {
 	return func() { _ = cmd.Process.Kill() }
 }
 
-// jobs returns the number of jobs that each scheduler has ended. It fails the test if two run at
-// once. killed is a scheduler whose last job has no end.
-func jobs(t *testing.T, record, killed string) map[string]int {
+// countFinishedJobs returns the number of jobs that each scheduler has finished, and fails the test if two jobs
+// overlap. The last job of the scheduler named killed may be unfinished.
+func countFinishedJobs(t *testing.T, record, killed string) map[string]int {
 	t.Helper()
 	text, err := os.ReadFile(record)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)
 	}
-	ended, running := map[string]int{}, ""
+	finished, running := map[string]int{}, ""
 	for line := range strings.Lines(string(text)) {
 		name, what, _ := strings.Cut(strings.TrimSpace(line), " ")
 		switch {
 		case what == "ends":
-			ended[name]++
+			finished[name]++
 			running = ""
 		case running != "" && running != killed:
 			t.Fatalf("%s begins while %s runs the job:\n%s", name, running, text)
@@ -86,12 +88,12 @@ func jobs(t *testing.T, record, killed string) map[string]int {
 			running = name
 		}
 	}
-	return ended
+	return finished
 }
 
-// TestElector_LeaderKilled_JobGoesOn runs a gocron scheduler beside each of three sidecars, and
-// then ends the scheduler that leads together with its sidecar, as the failure of a machine does.
-func TestElector_LeaderKilled_JobGoesOn(t *testing.T) {
+// TestElector_LeaderKilled_JobFailsOver runs a gocron scheduler on each of three sidecars. It then simulates a
+// machine failure by killing the leading scheduler together with its sidecar.
+func TestElector_LeaderKilled_JobFailsOver(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	record := filepath.Join(t.TempDir(), "jobs")
@@ -102,14 +104,14 @@ func TestElector_LeaderKilled_JobGoesOn(t *testing.T) {
 	var leader *chaos.Node
 	chaos.Until(t, 20*time.Second, "two standbys, and two jobs on the leader", func() error {
 		a := g.Nodes[0].Get("/v1/elections/reports")
-		ended := jobs(t, record, "")
+		finished := countFinishedJobs(t, record, "")
 		for _, n := range g.Nodes {
-			if ended[n.Name] >= 2 {
+			if finished[n.Name] >= 2 {
 				leader = n
 			}
 		}
-		if leader == nil || len(ended) != 1 || a.Status != 200 || len(a.Body.Candidates) != 2 {
-			return fmt.Errorf("%v; %s", ended, a)
+		if leader == nil || len(finished) != 1 || a.Status != 200 || len(a.Body.Candidates) != 2 {
+			return fmt.Errorf("%v; %s", finished, a)
 		}
 		return nil
 	})
@@ -118,9 +120,9 @@ func TestElector_LeaderKilled_JobGoesOn(t *testing.T) {
 	leader.Kill()
 	killed := time.Now()
 	chaos.Until(t, 20*time.Second, "another scheduler to run the job", func() error {
-		ended := jobs(t, record, leader.Name)
-		if delete(ended, leader.Name); len(ended) != 1 {
-			return fmt.Errorf("%v", ended)
+		finished := countFinishedJobs(t, record, leader.Name)
+		if delete(finished, leader.Name); len(finished) != 1 {
+			return fmt.Errorf("%v", finished)
 		}
 		return nil
 	})

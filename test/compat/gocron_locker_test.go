@@ -14,8 +14,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// jobLocker makes a locker for the jobs of one scheduler.
-func jobLocker(t *testing.T, n *chaos.Node) JobLocker {
+// newJobLocker returns a JobLocker with its own client of n.
+func newJobLocker(t *testing.T, n *chaos.Node) JobLocker {
 	t.Helper()
 	c, err := client.New("http://" + n.API)
 	if err != nil {
@@ -25,14 +25,14 @@ func jobLocker(t *testing.T, n *chaos.Node) JobLocker {
 	return JobLocker{c}
 }
 
-// TestJobLocker_SlowClock_JobRunsOnce has the clock of a second scheduler reach the time of a job
-// when the first scheduler has done it.
+// TestJobLocker_SlowClock_JobRunsOnce simulates a second scheduler whose clock reaches the job's start time after the
+// first scheduler has finished the job.
 func TestJobLocker_SlowClock_JobRunsOnce(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	outcomes := make(chan error, 10)
 	schedule := func(job string) error {
-		scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(jobLocker(t, n)))
+		scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(newJobLocker(t, n)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,7 +49,7 @@ func TestJobLocker_SlowClock_JobRunsOnce(t *testing.T) {
 		defer scheduler.Shutdown() // waits for the release of the lock
 		return <-outcomes
 	}
-	inOneMinute(t, func(job string) error {
+	runInSameMinute(t, func(job string) error {
 		if err := schedule(job); err != nil {
 			return err
 		}
@@ -60,9 +60,9 @@ func TestJobLocker_SlowClock_JobRunsOnce(t *testing.T) {
 	})
 }
 
-// inOneMinute fails the test if f does, unless another minute has begun meanwhile. Then it calls f again,
-// with the name of another job.
-func inOneMinute(t *testing.T, f func(job string) error) {
+// runInSameMinute calls f and fails the test if f returns an error. If the minute that names the round changes during
+// the call, it discards the result and calls f again with a new job name.
+func runInSameMinute(t *testing.T, f func(job string) error) {
 	t.Helper()
 	for try := 0; ; try++ {
 		began := time.Now().Round(time.Minute)
@@ -76,11 +76,11 @@ func inOneMinute(t *testing.T, f func(job string) error) {
 	}
 }
 
-func TestJobLocker_ContextEnded_UnlockReleases(t *testing.T) {
+func TestJobLocker_ContextCanceled_UnlockReleases(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	first, second := jobLocker(t, n), jobLocker(t, n)
-	inOneMinute(t, func(job string) error {
+	first, second := newJobLocker(t, n), newJobLocker(t, n)
+	runInSameMinute(t, func(job string) error {
 		lock, err := first.Lock(t.Context(), job)
 		if err != nil {
 			return err
@@ -88,9 +88,9 @@ func TestJobLocker_ContextEnded_UnlockReleases(t *testing.T) {
 		if _, err := second.Lock(t.Context(), job); !errors.Is(err, client.ErrHeld) {
 			return fmt.Errorf("while another scheduler works: %v", err)
 		}
-		ended, cancel := context.WithCancel(t.Context())
+		canceled, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := lock.Unlock(ended); err != nil {
+		if err := lock.Unlock(canceled); err != nil {
 			return err
 		}
 		if _, err := second.Lock(t.Context(), job); !errors.Is(err, client.ErrRoundDone) {

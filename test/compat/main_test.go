@@ -8,9 +8,9 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestMain runs the tests. A process that a test starts as a scheduler runs jobs instead.
+// TestMain runs the tests, or runs a scheduler if a test started this process as one.
 func TestMain(m *testing.M) {
-	if sidecar := os.Getenv(schedulerRole); sidecar != "" {
+	if sidecar := os.Getenv(schedulerEnv); sidecar != "" {
 		schedulerMain(sidecar, os.Args[1], os.Args[2])
 		return
 	}

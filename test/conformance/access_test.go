@@ -17,8 +17,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestClient_TLSAndKey_Works also has a key in a file, and a wrong one.
-func TestClient_TLSAndKey_Works(t *testing.T) {
+// TestClient_TLSAndAPIKey_Authenticates covers a key in a file, a key in the environment, and an invalid key.
+func TestClient_TLSAndAPIKey_Authenticates(t *testing.T) {
 	t.Parallel()
 	const key = "a-key-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"
 	dir, ca := t.TempDir(), testca.New(t)
@@ -42,34 +42,35 @@ func TestClient_TLSAndKey_Works(t *testing.T) {
 	inFile := append(env, "SIDELOCK_API_KEY_FILE="+file("api-key", []byte(key+"\n")))
 	for _, p := range append(startAll(t, "https://"+n.API, inFile...),
 		startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY="+key+"\n")...)...) {
-		p.take("a", p.lock("secured"), ttl)
-		p.do("end", "a")
+		p.acquire("a", p.lockName("secured"), ttl)
+		p.send("end", "a")
 		p.await("a", "done")
 	}
 	for _, p := range startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY=wrong-"+key)...) {
-		p.do("lock", "a", p.lock("secured"), "-", ttl)
+		p.send("lock", "a", p.lockName("secured"), "-", ttl)
 		p.await("a", "refused")
 	}
 }
 
-// TestClient_Socket_WorksOrIsRefused has the address that `sidelock run --server unix:///path` passes on.
-func TestClient_Socket_WorksOrIsRefused(t *testing.T) {
+// TestClient_UnixSocket_WorksOrIsRejected uses the address that `sidelock run --server unix:///path` passes to its
+// child.
+func TestClient_UnixSocket_WorksOrIsRejected(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	for _, p := range startAll(t, "unix://"+filepath.Join(n.Dir, "admin.sock")) {
-		p.do("lock", "a", p.lock("socket"), "-", ttl)
-		if p.name == "java" { // has no timeouts for them
+		p.send("lock", "a", p.lockName("socket"), "-", ttl)
+		if p.name == "java" { // Java has no timeouts for Unix sockets
 			p.await("a", "refused")
 			continue
 		}
 		p.await("a", "in")
-		p.do("save", "a", "04")
+		p.send("save", "a", "04")
 		p.await("a", "saved")
 	}
 }
 
-// TestClient_OwnTests_Pass runs the tests that a client has in its own language.
-func TestClient_OwnTests_Pass(t *testing.T) {
+// TestClient_NativeTestSuites_Pass runs the tests that each client has in its own language.
+func TestClient_NativeTestSuites_Pass(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	for dir, command := range map[string][]string{
@@ -90,9 +91,9 @@ func TestClient_OwnTests_Pass(t *testing.T) {
 	}
 }
 
-// TestJava_EndOfRound_FindsAnotherSidecar has a name with two addresses, the first of which hangs. The tests of
-// Python and JavaScript have the same in their own language.
-func TestJava_EndOfRound_FindsAnotherSidecar(t *testing.T) {
+// TestJava_SidecarHangsAtEndOfRound_FailsOver uses a host name with two addresses, the first of which hangs. The
+// Python and JavaScript clients cover this case in their own test suites.
+func TestJava_SidecarHangsAtEndOfRound_FailsOver(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "java")
 	nodes := chaos.Start(t, 3).Nodes
@@ -101,23 +102,23 @@ func TestJava_EndOfRound_FindsAnotherSidecar(t *testing.T) {
 		t.Fatal(err)
 	}
 	const other = "127.0.0.253"
-	forward(t, net.JoinHostPort(other, port), nodes[1].API)
+	startTCPProxy(t, net.JoinHostPort(other, port), nodes[1].API)
 	hosts := filepath.Join(t.TempDir(), "hosts")
 	if err := os.WriteFile(hosts, []byte(host+" localhost\n"+other+" localhost\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command := []string{"java", "-Djdk.net.hosts.file=" + hosts, "-cp", classes, "Program"}
+	command := []string{"java", "-Djdk.net.hosts.file=" + hosts, "-cp", javaClassDir, "Program"}
 	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://localhost:" + port})
-	p.do("lock", "a", "told", "-", 60, "monday")
+	p.send("lock", "a", "told", "-", 60, "monday")
 	p.await("a", "in")
 	t.Cleanup(nodes[0].Resume)
 	nodes[0].Pause()
-	p.do("end", "a")
+	p.send("end", "a")
 	p.await("a", "done")
 }
 
-// forward passes connections on until the test ends.
-func forward(t *testing.T, from, to string) {
+// startTCPProxy listens on from and forwards connections to the address to, until the test finishes.
+func startTCPProxy(t *testing.T, from, to string) {
 	t.Helper()
 	l, err := net.Listen("tcp", from)
 	if err != nil {
@@ -130,17 +131,17 @@ func forward(t *testing.T, from, to string) {
 			if err != nil {
 				return
 			}
-			onward, err := net.Dial("tcp", to)
+			upstream, err := net.Dial("tcp", to)
 			if err != nil {
 				_ = c.Close()
 				continue
 			}
 			go func() {
-				_, _ = io.Copy(onward, c)
-				_ = onward.Close()
+				_, _ = io.Copy(upstream, c)
+				_ = upstream.Close()
 			}()
 			go func() {
-				_, _ = io.Copy(c, onward)
+				_, _ = io.Copy(c, upstream)
 				_ = c.Close()
 			}()
 		}

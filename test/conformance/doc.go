@@ -1,4 +1,4 @@
-// Package conformance tests the clients of all languages with real sidecars and the same faults. It
-// is tests alone. sdk/README.md describes the program that each language has. It is not for
-// other modules: any release may change it.
+// Package conformance tests the clients for all languages against real sidecars, injecting the same faults for each.
+// It contains only tests. sdk/README.md describes the test program that each language provides. The package is not
+// intended for use by other modules, and any release may change it.
 package conformance

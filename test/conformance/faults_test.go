@@ -15,52 +15,52 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// ttl is that of most locks here, in seconds. A busy machine must not use it up.
+// ttl is the TTL of most locks in these tests, in seconds. It must be long enough not to expire on a busy machine.
 const ttl = 5
 
-// hearWithin is how soon a work must stop if its lock was lost while its program was stopped.
-const hearWithin = 1500 * time.Millisecond
+// lossDetectionTimeout is how soon after its program resumes a task must stop if its lock was lost during the pause.
+const lossDetectionTimeout = 1500 * time.Millisecond
 
-// TestClient_ManyWorks_OneAtATime has works of one program take the same lock, through one lock object
-// if the client has such. A work that fails releases it, too.
-func TestClient_ManyWorks_OneAtATime(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
-		for _, p := range all {
+// TestClient_ConcurrentTasks_AreMutuallyExclusive has several tasks of one program acquire the same lock, through a
+// shared lock object if the client offers one. A task that fails must also release the lock.
+func TestClient_ConcurrentTasks_AreMutuallyExclusive(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
+		for _, p := range programs {
 			orders := map[string]string{"a": "end", "b": "fail", "c": "end", "d": "end"}
 			outcomes := map[string]string{"end": "done", "fail": "failed"}
-			for work := range orders {
-				p.do("lock", work, p.lock("shared"), "-", ttl)
+			for task := range orders {
+				p.send("lock", task, p.lockName("shared"), "-", ttl)
 			}
 			last := ""
 			for len(orders) > 0 {
-				in := p.awaitOne(orders)
-				if in.more <= last {
-					g.t.Errorf("%s: token %s after %s", p.name, in.more, last)
+				in := p.awaitSoleHolder(orders)
+				if in.arg <= last {
+					f.t.Errorf("%s: token %s after %s", p.name, in.arg, last)
 				}
-				last = in.more
-				p.do(orders[in.work], in.work)
-				p.await(in.work, outcomes[orders[in.work]])
-				delete(orders, in.work)
+				last = in.arg
+				p.send(orders[in.task], in.task)
+				p.await(in.task, outcomes[orders[in.task]])
+				delete(orders, in.task)
 			}
-			if n := g.holders(p.lock("shared")); n != 0 {
-				g.t.Errorf("%s: %d hold the lock after the last work", p.name, n)
+			if n := f.holderCount(p.lockName("shared")); n != 0 {
+				f.t.Errorf("%s: %d hold the lock after the last work", p.name, n)
 			}
 		}
 	})
 }
 
-// awaitOne waits until one of some works has its lock, and fails the test if two have it.
-func (p *program) awaitOne(works map[string]string) (in line) {
+// awaitSoleHolder waits until one of the tasks holds the lock, and fails the test if two do.
+func (p *program) awaitSoleHolder(tasks map[string]string) (in outputLine) {
 	p.t.Helper()
-	chaos.Until(p.t, answerWithin, p.name+": a work", func() error {
-		for work := range works {
-			if l, ok := p.find(work, "in"); ok && in.work != "" {
-				p.t.Fatalf("%s: %s and %s have the lock", p.name, in.work, work)
+	chaos.Until(p.t, eventTimeout, p.name+": a work", func() error {
+		for task := range tasks {
+			if l, ok := p.find(task, "in"); ok && in.task != "" {
+				p.t.Fatalf("%s: %s and %s have the lock", p.name, in.task, task)
 			} else if ok {
 				in = l
 			}
 		}
-		if in.work == "" {
+		if in.task == "" {
 			return errors.New("none has the lock")
 		}
 		return nil
@@ -68,233 +68,233 @@ func (p *program) awaitOne(works map[string]string) (in line) {
 	return in
 }
 
-// TestClient_LockIsHeld_SaysSo also takes a lock again, which must then last beyond its TTL.
-func TestClient_LockIsHeld_SaysSo(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
-		for _, p := range all {
-			p.take("first", p.lock("again"), 2)
-			p.do("end", "first")
+// TestClient_LockAlreadyHeld_ReportsHeld also reacquires a lock, which must then be renewed beyond its TTL.
+func TestClient_LockAlreadyHeld_ReportsHeld(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
+		for _, p := range programs {
+			p.acquire("first", p.lockName("again"), 2)
+			p.send("end", "first")
 			p.await("first", "done")
-			p.take("second", p.lock("again"), 2)
-			p.do("lock", "at-once", p.lock("again"), 0, 2)
-			p.do("lock", "later", p.lock("again"), 3, 2)
-			p.do("lock", "wrong", "no/such/name", "-", ttl)
+			p.acquire("second", p.lockName("again"), 2)
+			p.send("lock", "at-once", p.lockName("again"), 0, 2)
+			p.send("lock", "later", p.lockName("again"), 3, 2)
+			p.send("lock", "wrong", "no/such/name", "-", ttl)
 		}
-		for _, p := range all {
+		for _, p := range programs {
 			p.await("wrong", "refused")
 			if early, late := p.await("at-once", "held"), p.await("later", "held"); late.at.Sub(early.at) < 2*time.Second {
-				g.t.Errorf("%s: waited only %s longer", p.name, late.at.Sub(early.at))
+				f.t.Errorf("%s: waited only %s longer", p.name, late.at.Sub(early.at))
 			}
-			p.wantIn("second")
+			p.wantHolding("second")
 		}
 	})
 }
 
-func TestClient_NoSidecar_FailsSoon(t *testing.T) {
+func TestClient_SidecarUnreachable_ReportsUnavailable(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // the kernel takes connections for it
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, but nothing responds
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer silent.Close()
-	all := append(startAll(t, "http://127.0.0.1:1"), startAll(t, "http://"+silent.Addr().String())...)
-	for _, p := range all {
-		p.do("lock", "a", "payments", 0, ttl)
+	defer unresponsive.Close()
+	programs := append(startAll(t, "http://127.0.0.1:1"), startAll(t, "http://"+unresponsive.Addr().String())...)
+	for _, p := range programs {
+		p.send("lock", "a", "payments", 0, ttl)
 	}
-	for _, p := range all {
+	for _, p := range programs {
 		p.await("a", "unavailable")
 	}
 }
 
-// TestClient_NoMajority_FailsSooner has the second call fail sooner than the first one. In Go, the caller says
-// how long it may take.
-func TestClient_NoMajority_FailsSooner(t *testing.T) {
+// TestClient_NoQuorum_SecondRequestFailsFast checks that the second request fails within 3 s. The Go client is
+// excluded, because there the caller sets the timeout.
+func TestClient_NoQuorum_SecondRequestFailsFast(t *testing.T) {
 	t.Parallel()
 	nodes := chaos.Start(t, 3)
-	all := slices.DeleteFunc(startAll(t, "http://"+nodes.Nodes[0].API), func(p *program) bool { return p.name == "go" })
+	programs := slices.DeleteFunc(startAll(t, "http://"+nodes.Nodes[0].API), func(p *program) bool { return p.name == "go" })
 	nodes.Nodes[1].Kill()
 	nodes.Nodes[2].Kill()
-	for _, work := range []string{"first", "second"} {
-		began := time.Now()
-		for _, p := range all {
-			p.do("lock", work, "payments", 0, ttl)
+	for _, task := range []string{"first", "second"} {
+		start := time.Now()
+		for _, p := range programs {
+			p.send("lock", task, "payments", 0, ttl)
 		}
-		for _, p := range all {
-			if took := p.await(work, "unavailable").at.Sub(began); work == "second" && took > 3*time.Second {
+		for _, p := range programs {
+			if took := p.await(task, "unavailable").at.Sub(start); task == "second" && took > 3*time.Second {
 				t.Errorf("%s: it took %s", p.name, took)
 			}
 		}
 	}
 }
 
-// TestClient_SidecarRestarts_KeepsLock has the work go on beyond its TTL, and then its lock is free at once.
-// So is that of a work that has ended during the outage, and its round is done.
+// TestClient_SidecarRestarts_KeepsLock checks that a task keeps its lock beyond the TTL across a restart, and that
+// the lock is released promptly afterward. A task that finishes during the outage must also release its lock and
+// complete its round.
 func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
 	const long = 2 * ttl
-	beside(t, func(g *group, all []*program) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
 		granted := map[*program]<-chan time.Time{}
-		for _, p := range all {
-			p.take("holder", p.lock("restart"), long)
-			p.do("lead", "leader", p.lock("restart"), long)
+		for _, p := range programs {
+			p.acquire("holder", p.lockName("restart"), long)
+			p.send("lead", "leader", p.lockName("restart"), long)
 			p.await("leader", "in")
-			granted[p] = g.rival(p.lock("restart"), false)
-			p.do("lock", "leaver", p.lock("outage"), "-", 60, "monday")
+			granted[p] = f.startCompetitor(p.lockName("restart"), false)
+			p.send("lock", "leaver", p.lockName("outage"), "-", 60, "monday")
 			p.await("leaver", "in")
 		}
 		killed := time.Now()
-		g.restart(func() {
-			for _, p := range all {
-				p.do("end", "leaver")
+		f.restart(func() {
+			for _, p := range programs {
+				p.send("end", "leaver")
 			}
 		})
-		for _, p := range all {
+		for _, p := range programs {
 			p.await("leaver", "done")
-			chaos.Until(g.t, 20*time.Second, p.name+": the release", func() error {
-				if n := g.holders(p.lock("outage")); n != 0 {
+			chaos.Until(f.t, 20*time.Second, p.name+": the release", func() error {
+				if n := f.holderCount(p.lockName("outage")); n != 0 {
 					return fmt.Errorf("%d hold it", n)
 				}
 				return nil
 			})
-			p.do("lock", "late", p.lock("outage"), "-", 60, "monday")
+			p.send("lock", "late", p.lockName("outage"), "-", 60, "monday")
 			p.await("late", "held")
 		}
 		<-time.After(time.Until(killed.Add((long + 2) * time.Second)))
-		for _, p := range all {
-			p.wantIn("holder")
-			p.wantIn("leader")
+		for _, p := range programs {
+			p.wantHolding("holder")
+			p.wantHolding("leader")
 			ended := time.Now()
-			p.do("end", "holder")
+			p.send("end", "holder")
 			if at := <-granted[p]; at.Before(ended) || at.Sub(ended) > 3*time.Second {
-				g.t.Errorf("%s: another client has the lock %s after the end of the work", p.name, at.Sub(ended))
+				f.t.Errorf("%s: another client has the lock %s after the end of the work", p.name, at.Sub(ended))
 			}
 			p.await("holder", "done")
 		}
 	})
 }
 
-// TestClient_SidecarHangs_StopsInTime: nobody tells the program anything.
-func TestClient_SidecarHangs_StopsInTime(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
+// The program receives no notification, so it must detect the loss on its own.
+func TestClient_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
 		locks, elections := map[*program]<-chan time.Time{}, map[*program]<-chan time.Time{}
-		for _, p := range all {
-			p.do("lock", "holder", p.lock("hang"), "-", ttl, "monday") // the end of a round may wait, but not if it is lost
+		for _, p := range programs {
+			p.send("lock", "holder", p.lockName("hang"), "-", ttl, "monday") // completing a round may block, but not once the lock is lost
 			p.await("holder", "in")
-			p.do("lead", "leader", p.lock("hang"), ttl)
+			p.send("lead", "leader", p.lockName("hang"), ttl)
 			p.await("leader", "in")
-			locks[p], elections[p] = g.rival(p.lock("hang"), false), g.rival(p.lock("hang"), true)
+			locks[p], elections[p] = f.startCompetitor(p.lockName("hang"), false), f.startCompetitor(p.lockName("hang"), true)
 		}
-		g.hang()
-		for _, p := range all {
-			p.wantOutBefore("holder", <-locks[p])
-			p.wantOutBefore("leader", <-elections[p])
+		f.hang()
+		for _, p := range programs {
+			p.wantStoppedBefore("holder", <-locks[p])
+			p.wantStoppedBefore("leader", <-elections[p])
 			p.await("holder", "lost")
 		}
 	})
 }
 
-// TestClient_LockTakenAway_StopsInTime has an administrator end the grants.
-func TestClient_LockTakenAway_StopsInTime(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
-		for _, p := range all {
-			p.do("lock", "a", p.lock("forced"), "-", 2*ttl)
-			token, err := strconv.ParseUint(p.await("a", "in").more, 10, 64)
+// TestClient_ForceRelease_StopsBeforeNextGrant has an administrator force-release the locks.
+func TestClient_ForceRelease_StopsBeforeNextGrant(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
+		for _, p := range programs {
+			p.send("lock", "a", p.lockName("forced"), "-", 2*ttl)
+			token, err := strconv.ParseUint(p.await("a", "in").arg, 10, 64)
 			if err != nil {
-				g.t.Fatal(err)
+				f.t.Fatal(err)
 			}
-			granted := g.rival(p.lock("forced"), false)
-			g.forceRelease(p.lock("forced"), token)
-			p.wantOutBefore("a", <-granted)
+			granted := f.startCompetitor(p.lockName("forced"), false)
+			f.forceRelease(p.lockName("forced"), token)
+			p.wantStoppedBefore("a", <-granted)
 			p.await("a", "lost")
 		}
 	})
 }
 
-// TestClient_AnswersLate_StopsInTime has the network deliver the last answers of a sidecar seconds after
-// its death. They say how long the locks were valid then: the sidecar has just renewed them.
-func TestClient_AnswersLate_StopsInTime(t *testing.T) {
+// TestClient_DelayedResponses_StopsBeforeNextGrant has the network deliver a sidecar's last responses several seconds
+// after it was killed. The sidecar had just renewed the locks, so the responses overstate the remaining validity.
+func TestClient_DelayedResponses_StopsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	const long = 2 * ttl
 	nodes := chaos.Start(t, 3)
 	n := nodes.Others(nodes.Leader())[0]
 	link := n.LinkAPI()
-	g := newGroup(t, nil, "http://"+link.Addr, "http://"+nodes.Others(n)[0].API)
-	all := startAll(t, g.url)
-	for _, p := range all {
-		p.do("lock", "a", p.lock("late"), "-", long)
+	f := newFixture(t, nil, "http://"+link.Addr, "http://"+nodes.Others(n)[0].API)
+	programs := startAll(t, f.url)
+	for _, p := range programs {
+		p.send("lock", "a", p.lockName("late"), "-", long)
 	}
 	granted, renewed := map[*program]<-chan time.Time{}, time.Time{}
-	for _, p := range all {
+	for _, p := range programs {
 		renewed = p.await("a", "in").at.Add(long * time.Second / 3)
-		granted[p] = g.rival(p.lock("late"), false)
+		granted[p] = f.startCompetitor(p.lockName("late"), false)
 	}
 	<-time.After(time.Until(renewed))
 	link.CutAnswers()
-	<-time.After(2 * time.Second) // in which the programs ask, or are told
+	<-time.After(2 * time.Second) // meanwhile, the programs poll or receive keepalives
 	n.Kill()
 	<-time.After(3 * time.Second)
 	link.Heal()
-	for _, p := range all {
-		p.wantOutBefore("a", <-granted[p])
+	for _, p := range programs {
+		p.wantStoppedBefore("a", <-granted[p])
 		p.await("a", "lost")
 	}
 }
 
-// TestClient_ProgramPaused_HearsOfLoss stops the programs for longer than the TTL. If the sidecar keeps the
-// locks meanwhile, the works may go on. Then the programs are stopped while the sidecar hangs.
-func TestClient_ProgramPaused_HearsOfLoss(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
+// TestClient_ProgramPaused_DetectsLoss pauses the programs for longer than the TTL. If the sidecar renews the locks
+// in the meantime, the tasks may continue. The test then pauses the programs again while the sidecar hangs.
+func TestClient_ProgramPaused_DetectsLoss(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
 		granted := map[*program]<-chan time.Time{}
-		for _, p := range all {
-			p.take("a", p.lock("pause"), ttl)
-			granted[p] = g.rival(p.lock("pause"), false)
+		for _, p := range programs {
+			p.acquire("a", p.lockName("pause"), ttl)
+			granted[p] = f.startCompetitor(p.lockName("pause"), false)
 		}
-		pauseAll(all)
-		for _, p := range all {
+		pauseAll(programs)
+		for _, p := range programs {
 			select {
-			case <-granted[p]: // the client renews its locks itself
-				p.wantOutBefore("a", time.Now())
+			case <-granted[p]: // this client renews its own locks
+				p.wantStoppedBefore("a", time.Now())
 				p.await("a", "lost")
-				p.take("a", p.lock("pause"), ttl)
-				granted[p] = g.rival(p.lock("pause"), false)
+				p.acquire("a", p.lockName("pause"), ttl)
+				granted[p] = f.startCompetitor(p.lockName("pause"), false)
 			default:
-				p.wantIn("a")
+				p.wantHolding("a")
 			}
 		}
-		g.hang()
-		pauseAll(all)
-		for _, p := range all {
+		f.hang()
+		pauseAll(programs)
+		for _, p := range programs {
 			<-granted[p]
-			p.wantOutBefore("a", time.Now())
+			p.wantStoppedBefore("a", time.Now())
 		}
 	})
 }
 
-// pauseAll stops the programs for longer than the TTL, and then gives them time to hear of a loss.
-func pauseAll(all []*program) {
-	for _, p := range all {
+// pauseAll pauses the programs for longer than the TTL, resumes them, and gives them time to detect a loss.
+func pauseAll(programs []*program) {
+	for _, p := range programs {
 		p.signal(syscall.SIGSTOP)
 	}
 	<-time.After((ttl + 2) * time.Second)
-	for _, p := range all {
+	for _, p := range programs {
 		p.signal(syscall.SIGCONT)
 	}
-	<-time.After(hearWithin)
+	<-time.After(lossDetectionTimeout)
 }
 
-// TestClient_ProgramKilled_LockIsFree: a child of the program lives on. It neither releases nor keeps the
-// lock.
-func TestClient_ProgramKilled_LockIsFree(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
-		for _, p := range all {
-			p.take("a", p.lock("killed"), ttl)
-			granted := g.rival(p.lock("killed"), false)
-			p.do("child", "a")
+// A child process outlives the program. It must neither release the lock nor keep it alive.
+func TestClient_ProgramKilled_FreesLock(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
+		for _, p := range programs {
+			p.acquire("a", p.lockName("killed"), ttl)
+			granted := f.startCompetitor(p.lockName("killed"), false)
+			p.send("child", "a")
 			p.await("a", "child")
 			<-time.After(time.Second / 2)
 			killed := time.Now()
 			p.signal(syscall.SIGKILL)
 			if at := <-granted; at.Before(killed) || at.Sub(killed) > (ttl+3)*time.Second {
-				g.t.Errorf("%s: another client has the lock %s after the death of the program", p.name, at.Sub(killed))
+				f.t.Errorf("%s: another client has the lock %s after the death of the program", p.name, at.Sub(killed))
 			}
 		}
 	})

@@ -13,14 +13,14 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv(goProgram) != "" {
+	if os.Getenv(goProgramEnv) != "" {
 		runGoProgram()
 		return
 	}
 	testenv.SetParallel(3)
 	os.Exit(chaos.Around(func() int {
-		defer func() { _ = os.RemoveAll(classes) }()
-		if err := compile(); err != nil {
+		defer func() { _ = os.RemoveAll(javaClassDir) }()
+		if err := compileJava(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
@@ -28,17 +28,17 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// classes is the directory of the compiled program in Java.
-var classes string
+// javaClassDir is the directory that contains the compiled Java program.
+var javaClassDir string
 
-func compile() (err error) {
-	if classes, err = os.MkdirTemp("", "conformance-"); err != nil {
+func compileJava() (err error) {
+	if javaClassDir, err = os.MkdirTemp("", "conformance-"); err != nil {
 		return err
 	}
 	if _, err := exec.LookPath("javac"); err != nil {
-		return nil // the tests say that it is missing
+		return nil // the tests report that Java is missing
 	}
-	out, err := exec.Command("javac", "-d", classes, "-sourcepath", "../../sdk/java", "Program.java").CombinedOutput()
+	out, err := exec.Command("javac", "-d", javaClassDir, "-sourcepath", "../../sdk/java", "Program.java").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("javac: %w\n%s", err, out)
 	}

@@ -21,11 +21,11 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const answerWithin = 30 * time.Second // for a line of a program on a busy machine
+const eventTimeout = 30 * time.Second // for a program's output on a busy machine
 
-var otherProgram = flag.String("program", "", "test only this program; a command, such as 'ruby program.rb'")
+var customProgram = flag.String("program", "", "test only this program; a command, such as 'ruby program.rb'")
 
-// language has a program that uses its client.
+// language describes how to run the conformance program for one client.
 type language struct {
 	name    string
 	command []string
@@ -33,25 +33,26 @@ type language struct {
 
 func languages(t *testing.T) []language {
 	t.Helper()
-	if *otherProgram != "" {
-		return []language{{"other", strings.Fields(*otherProgram)}}
+	if *customProgram != "" {
+		return []language{{"other", strings.Fields(*customProgram)}}
 	}
-	all := []language{{"go", []string{os.Args[0]}}}
+	result := []language{{"go", []string{os.Args[0]}}}
 	for _, l := range []language{
 		{"python", []string{"python3", "program.py"}},
 		{"javascript", []string{"node", "program.mjs"}},
-		{"java", []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes, "Program"}},
+		{"java", []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", javaClassDir, "Program"}},
 	} {
 		if _, err := exec.LookPath(l.command[0]); err == nil {
-			all = append(all, l)
+			result = append(result, l)
 		} else {
 			t.Run(l.name, func(t *testing.T) { testenv.Require(t, l.command[0]) })
 		}
 	}
-	return all
+	return result
 }
 
-// program is a running program. Its locks have its name, so that the programs do not wait for each other.
+// program is a running conformance program. Its lock names include its own name, so that programs do not contend with
+// each other.
 type program struct {
 	t     *testing.T
 	name  string
@@ -59,29 +60,30 @@ type program struct {
 	input io.WriteCloser
 
 	mu    sync.Mutex
-	lines []line
+	lines []outputLine
 }
 
-// line is a line that a program has printed.
-type line struct {
-	work, event, more string
-	at                time.Time
+// outputLine is a line that a program has printed.
+type outputLine struct {
+	task, event, arg string
+	at               time.Time
 }
 
-// startAll starts the program of each language beside a sidecar. env has further variables.
+// startAll starts the program of every language against the given sidecar, with the additional environment variables
+// in env.
 func startAll(t *testing.T, sidecar string, env ...string) []*program {
 	t.Helper()
-	var all []*program
+	var result []*program
 	for _, l := range languages(t) {
-		all = append(all, start(t, l, append(env, "SIDELOCK_SERVER="+sidecar)))
+		result = append(result, start(t, l, append(env, "SIDELOCK_SERVER="+sidecar)))
 	}
-	return all
+	return result
 }
 
 func start(t *testing.T, l language, env []string) *program {
 	t.Helper()
 	p := &program{t: t, name: l.name, cmd: exec.Command(l.command[0], l.command[1:]...)}
-	p.cmd.Env = append(append(os.Environ(), goProgram+"=yes"), env...)
+	p.cmd.Env = append(append(os.Environ(), goProgramEnv+"=yes"), env...)
 	p.cmd.Stderr = os.Stderr
 	var err error
 	if p.input, err = p.cmd.StdinPipe(); err != nil {
@@ -109,21 +111,21 @@ func start(t *testing.T, l language, env []string) *program {
 
 func (p *program) read(output io.Reader) {
 	for lines := bufio.NewScanner(output); lines.Scan(); {
-		work, event, _ := strings.Cut(lines.Text(), " ")
-		event, more, _ := strings.Cut(event, " ")
+		task, event, _ := strings.Cut(lines.Text(), " ")
+		event, arg, _ := strings.Cut(event, " ")
 		p.mu.Lock()
-		p.lines = append(p.lines, line{work, event, more, time.Now()})
+		p.lines = append(p.lines, outputLine{task, event, arg, time.Now()})
 		p.mu.Unlock()
 	}
 }
 
-// kill kills the program and the processes that it has started.
+// kill kills the program and its child processes.
 func (p *program) kill() {
 	p.signal(syscall.SIGKILL)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range p.lines {
-		if pid, err := strconv.Atoi(l.more); err == nil && l.event == "child" {
+		if pid, err := strconv.Atoi(l.arg); err == nil && l.event == "child" {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
@@ -135,42 +137,42 @@ func (p *program) signal(s syscall.Signal) {
 	}
 }
 
-// do sends a command.
-func (p *program) do(command string, words ...any) {
+// send writes a command to the program's standard input.
+func (p *program) send(command string, words ...any) {
 	p.t.Helper()
 	if _, err := fmt.Fprintln(p.input, append([]any{command}, words...)...); err != nil {
 		p.t.Fatalf("%s: %v", p.name, err)
 	}
 }
 
-// take has a work take a lock, and returns when it has it.
-func (p *program) take(work, lock string, ttl int) {
+// acquire has a task acquire a lock, and waits until it is granted.
+func (p *program) acquire(task, lock string, ttl int) {
 	p.t.Helper()
-	p.do("lock", work, lock, "-", ttl)
-	p.await(work, "in")
+	p.send("lock", task, lock, "-", ttl)
+	p.await(task, "in")
 }
 
-// lock returns the name of a lock that only this program uses.
-func (p *program) lock(name string) string { return name + "-" + p.name }
+// lockName returns the name of a lock that only this program uses.
+func (p *program) lockName(name string) string { return name + "-" + p.name }
 
-// find returns the last line with an event of a work.
-func (p *program) find(work, event string) (line, bool) {
+// find returns the last line that reports the given event for a task.
+func (p *program) find(task, event string) (outputLine, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := len(p.lines) - 1; i >= 0; i-- {
-		if l := p.lines[i]; l.work == work && l.event == event {
+		if l := p.lines[i]; l.task == task && l.event == event {
 			return l, true
 		}
 	}
-	return line{}, false
+	return outputLine{}, false
 }
 
-// await returns the line with an event of a work when it has come.
-func (p *program) await(work, event string) (found line) {
+// await waits for the given event of a task and returns its line.
+func (p *program) await(task, event string) (found outputLine) {
 	p.t.Helper()
-	chaos.Until(p.t, answerWithin, fmt.Sprintf("%s: %s %s", p.name, work, event), func() error {
+	chaos.Until(p.t, eventTimeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
 		var ok bool
-		if found, ok = p.find(work, event); ok {
+		if found, ok = p.find(task, event); ok {
 			return nil
 		}
 		p.mu.Lock()
@@ -180,18 +182,18 @@ func (p *program) await(work, event string) (found line) {
 	return found
 }
 
-// wantIn fails the test unless a work still has its lock.
-func (p *program) wantIn(work string) {
+// wantHolding fails the test unless the task still holds its lock.
+func (p *program) wantHolding(task string) {
 	p.t.Helper()
-	if l, ok := p.find(work, "out"); ok {
-		p.t.Errorf("%s: the work %s has stopped at %s", p.name, work, l.at)
+	if l, ok := p.find(task, "out"); ok {
+		p.t.Errorf("%s: the work %s has stopped at %s", p.name, task, l.at)
 	}
 }
 
-// wantOutBefore fails the test unless a work has stopped before another client had its lock.
-func (p *program) wantOutBefore(work string, granted time.Time) {
+// wantStoppedBefore fails the test unless the task stopped before its lock was granted to another client.
+func (p *program) wantStoppedBefore(task string, granted time.Time) {
 	p.t.Helper()
-	if l, ok := p.find(work, "out"); !ok || l.at.After(granted) {
-		p.t.Errorf("%s: the work %s goes on when another client has the lock", p.name, work)
+	if l, ok := p.find(task, "out"); !ok || l.at.After(granted) {
+		p.t.Errorf("%s: the work %s goes on when another client has the lock", p.name, task)
 	}
 }

@@ -25,51 +25,52 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// TestClient_Save_IsTheNextHolders saves bytes that are no text, then a long value, an empty one, and none.
-func TestClient_Save_IsTheNextHolders(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
-		for _, p := range all {
+// TestClient_Save_IsVisibleToNextHolder saves binary data, a large value, an empty value, and finally no value.
+func TestClient_Save_IsVisibleToNextHolder(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
+		for _, p := range programs {
 			saved := "-"
 			for i, data := range []string{"00ff0a", strings.Repeat("ff", 31<<10), "", "-"} {
-				work := fmt.Sprint("work", i)
-				p.take(work, p.lock("saved"), ttl)
-				p.do("load", work)
-				if l := p.await(work, "loaded"); l.more != saved {
-					g.t.Errorf("%s: holder %d loads %.20q, want %.20q", p.name, i, l.more, saved)
+				task := fmt.Sprint("work", i)
+				p.acquire(task, p.lockName("saved"), ttl)
+				p.send("load", task)
+				if l := p.await(task, "loaded"); l.arg != saved {
+					f.t.Errorf("%s: holder %d loads %.20q, want %.20q", p.name, i, l.arg, saved)
 				}
-				p.do("save", work, data)
-				p.await(work, "saved")
-				g.wantSavedWith(p.lock("saved"), p.await(work, "in").more)
+				p.send("save", task, data)
+				p.await(task, "saved")
+				f.wantLastWriteToken(p.lockName("saved"), p.await(task, "in").arg)
 				saved = data
-				p.do("end", work)
-				p.await(work, "done")
+				p.send("end", task)
+				p.await(task, "done")
 			}
-			if v, err := admin.New(g.rivals).GetValue(g.t.Context(), p.lock("saved")); v != nil || err != nil {
-				g.t.Errorf("%s: %v is left, %v", p.name, v, err)
+			if v, err := admin.New(f.competitor).GetValue(f.t.Context(), p.lockName("saved")); v != nil || err != nil {
+				f.t.Errorf("%s: %v is left, %v", p.name, v, err)
 			}
 		}
 	})
 }
 
-// TestClient_SaveAfterPause_ChangesNothing has a program wake up without its lock, with something to save.
-func TestClient_SaveAfterPause_ChangesNothing(t *testing.T) {
-	beside(t, func(g *group, all []*program) {
-		for _, p := range all {
-			p.take("a", p.lock("stale"), ttl)
-			p.do("save", "a", "04")
+// TestClient_SaveAfterLockLost_IsRejected has a program resume from a pause with a pending save for a lock that it no
+// longer holds.
+func TestClient_SaveAfterLockLost_IsRejected(t *testing.T) {
+	forEachBackend(t, func(f *fixture, programs []*program) {
+		for _, p := range programs {
+			p.acquire("a", p.lockName("stale"), ttl)
+			p.send("save", "a", "04")
 			p.await("a", "saved")
-			token, err := strconv.ParseUint(p.await("a", "in").more, 10, 64)
+			token, err := strconv.ParseUint(p.await("a", "in").arg, 10, 64)
 			if err != nil {
-				g.t.Fatal(err)
+				f.t.Fatal(err)
 			}
 			p.signal(syscall.SIGSTOP)
-			g.forceRelease(p.lock("stale"), token)
-			p.do("save", "a", "05")
+			f.forceRelease(p.lockName("stale"), token)
+			p.send("save", "a", "05")
 			p.signal(syscall.SIGCONT)
 			p.await("a", "lost")
-			v, err := admin.New(g.rivals).GetValue(g.t.Context(), p.lock("stale"))
+			v, err := admin.New(f.competitor).GetValue(f.t.Context(), p.lockName("stale"))
 			if err != nil || v == nil || string(v.Data()) != "\x04" {
-				g.t.Errorf("%s: %+v is saved, %v", p.name, v, err)
+				f.t.Errorf("%s: %+v is saved, %v", p.name, v, err)
 			}
 		}
 	})
@@ -78,7 +79,7 @@ func TestClient_SaveAfterPause_ChangesNothing(t *testing.T) {
 // The write succeeds, but its response is lost, and so is the lock before the client can confirm it.
 func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	sidecar := &real{t, chaos.Start(t, 1).Nodes[0]}
+	sidecar := &realSidecar{t, chaos.Start(t, 1).Nodes[0]}
 	var dropped sync.Map // names of the locks whose response was dropped
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: sidecar.API})
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
@@ -103,39 +104,39 @@ func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 	})
 
 	for _, p := range startAll(t, relay.URL) {
-		lock := p.lock("unknown")
-		p.take("a", lock, ttl)
-		token, err := strconv.ParseUint(p.await("a", "in").more, 10, 64)
+		lock := p.lockName("unknown")
+		p.acquire("a", lock, ttl)
+		token, err := strconv.ParseUint(p.await("a", "in").arg, 10, 64)
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.do("save", "a", "04")
-		chaos.Until(t, answerWithin, "the value is written", func() error {
+		p.send("save", "a", "04")
+		chaos.Until(t, eventTimeout, "the value is written", func() error {
 			if _, ok := dropped.Load(lock); !ok {
 				return errors.New("no write has succeeded")
 			}
 			return nil
 		})
 		sidecar.forceRelease(lock, token)
-		if message := p.await("a", "save-failed").more; !strings.Contains(message, "may have") {
+		if message := p.await("a", "save-failed").arg; !strings.Contains(message, "may have") {
 			t.Errorf("%s: save failed with %q, want an unknown outcome", p.name, message)
 		}
 	}
 }
 
-// wantSavedWith fails the test unless the last write of a value had this token. Without one, a former holder
-// could write.
-func (g *group) wantSavedWith(lock, token string) {
-	g.t.Helper()
-	if _, ok := g.sidecars.(*real); !ok {
+// wantLastWriteToken fails the test unless the last write of the lock's value carried the given token. Without a
+// token, a former holder could overwrite the value.
+func (f *fixture) wantLastWriteToken(lock, token string) {
+	f.t.Helper()
+	if _, ok := f.faultInjector.(*realSidecar); !ok {
 		return // clienttest has no history
 	}
-	history, err := admin.New(g.rivals).History(g.t.Context(), client.KindLock, lock)
+	history, err := admin.New(f.competitor).History(f.t.Context(), client.KindLock, lock)
 	if err != nil {
-		g.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	writes := slices.DeleteFunc(history.Events, func(e api.Past) bool { return !strings.HasPrefix(e.Event, "value_") })
 	if len(writes) == 0 || strconv.FormatUint(writes[len(writes)-1].Token, 10) != token {
-		g.t.Errorf("%s: token %s has written nothing: %+v", lock, token, writes)
+		f.t.Errorf("%s: token %s has written nothing: %+v", lock, token, writes)
 	}
 }

@@ -20,24 +20,23 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const maxImage = 25 << 20 // bytes
+const maxImageSize = 25 << 20 // bytes
 
-// TestImageAndGroup builds the image, looks at it, and runs it: alone, and as the group of
-// compose.yaml.
-func TestImageAndGroup(t *testing.T) {
-	if _, err := command(t, "", nil, "docker", "version", "--format", "{{.Server.Version}}"); err != nil {
+// TestDocker_ImageAndCompose builds and inspects the image, then runs it as a single node and with Docker Compose.
+func TestDocker_ImageAndCompose(t *testing.T) {
+	if _, err := runCommand(t, "", nil, "docker", "version", "--format", "{{.Server.Version}}"); err != nil {
 		testenv.Unavailable(t, "no Docker engine is running: %v", err)
 	}
-	build(t)
+	buildImage(t)
 	t.Run("image", testImage)
-	t.Run("alone", testAlone)
+	t.Run("alone", testSingleNode)
 	t.Run("dev", testDev)
 	t.Run("compose", testCompose)
 	t.Run("scale", testScale)
 }
 
-// settings are what an image says of its containers.
-type settings struct {
+// imageConfig is the container configuration stored in an image.
+type imageConfig struct {
 	User                  string
 	Env, Entrypoint, Cmd  []string
 	ExposedPorts, Volumes map[string]struct{}
@@ -48,42 +47,42 @@ type settings struct {
 	}
 }
 
-// testImage compares the image with that of a release, which is not built with the Dockerfile.
+// testImage compares the image's configuration with that of release images, which are not built from the Dockerfile.
 func testImage(t *testing.T) {
 	var found []struct {
 		Size   int64
-		Config settings
+		Config imageConfig
 	}
-	if err := json.Unmarshal([]byte(must(t, "docker", "image", "inspect", *image)), &found); err != nil ||
+	if err := json.Unmarshal([]byte(mustRun(t, "docker", "image", "inspect", *image)), &found); err != nil ||
 		len(found) != 1 {
 		t.Fatalf("%d images: %v", len(found), err)
 	}
-	one := found[0]
-	t.Logf("%.1f MiB", float64(one.Size)/(1<<20))
-	if one.Size > maxImage {
-		t.Errorf("the image has %d bytes, more than %d", one.Size, maxImage)
+	built := found[0]
+	t.Logf("%.1f MiB", float64(built.Size)/(1<<20))
+	if built.Size > maxImageSize {
+		t.Errorf("the image has %d bytes, more than %d", built.Size, maxImageSize)
 	}
 	template, err := os.ReadFile("../../tools/image.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var released struct{ Config settings }
+	var released struct{ Config imageConfig }
 	text := strings.NewReplacer("VERSION", version, "COMMIT", commit).Replace(string(template))
 	if err := json.Unmarshal([]byte(text), &released); err != nil {
 		t.Fatal(err)
 	}
-	if !reflect.DeepEqual(one.Config, released.Config) {
-		t.Errorf("the Dockerfile says %+v\ntools/image.json says %+v", one.Config, released.Config)
+	if !reflect.DeepEqual(built.Config, released.Config) {
+		t.Errorf("the Dockerfile says %+v\ntools/image.json says %+v", built.Config, released.Config)
 	}
-	if out := must(t, "docker", "run", "--rm", *image, "version"); !strings.Contains(out, "sidelock "+version) ||
+	if out := mustRun(t, "docker", "run", "--rm", *image, "version"); !strings.Contains(out, "sidelock "+version) ||
 		!strings.Contains(out, commit) {
 		t.Errorf("it says %q", out)
 	}
-	created := must(t, "docker", "create", *image)
-	defer must(t, "docker", "rm", created)
-	for _, name := range []string{"LICENSE", "THIRD_PARTY_NOTICES"} { // they ask to be handed on with the program
+	created := mustRun(t, "docker", "create", *image)
+	defer mustRun(t, "docker", "rm", created)
+	for _, name := range []string{"LICENSE", "THIRD_PARTY_NOTICES"} { // the licenses require shipping these with the binary
 		copied := filepath.Join(t.TempDir(), name)
-		must(t, "docker", "cp", created+":/"+name, copied)
+		mustRun(t, "docker", "cp", created+":/"+name, copied)
 		theirs, err := os.ReadFile(copied)
 		ours, err2 := os.ReadFile(filepath.Join("..", "..", name))
 		if err := errors.Join(err, err2); err != nil || !bytes.Equal(theirs, ours) {
@@ -92,56 +91,58 @@ func testImage(t *testing.T) {
 	}
 }
 
-// testAlone runs a group of one as tightly as can be, and keeps its data over a new container.
-func testAlone(t *testing.T) {
-	volume := must(t, "docker", "volume", "create")
-	defer must(t, "docker", "volume", "rm", volume)
+// testSingleNode runs a single-node cluster with minimal privileges, and checks that its data survives replacing the
+// container.
+func testSingleNode(t *testing.T) {
+	volume := mustRun(t, "docker", "volume", "create")
+	defer mustRun(t, "docker", "volume", "rm", volume)
 	start := func() string {
-		id := must(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
+		id := mustRun(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
 			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_CLUSTER_SIZE=1", *image)
 		chaos.Until(t, time.Minute, "the container to be healthy", func() error {
-			if state := must(t, "docker", "inspect", "--format", "{{.State.Health.Status}}", id); state != "healthy" {
+			if state := mustRun(t, "docker", "inspect", "--format", "{{.State.Health.Status}}", id); state != "healthy" {
 				return fmt.Errorf("it is %s", state)
 			}
 			return nil
 		})
 		return id
 	}
-	end := func(id string) {
-		must(t, "docker", "stop", "--time", "45", id)
-		if code := must(t, "docker", "inspect", "--format", "{{.State.ExitCode}}", id); code != "0" {
-			t.Errorf("it ended with %s:\n%s", code, must(t, "docker", "logs", id))
+	stop := func(id string) {
+		mustRun(t, "docker", "stop", "--time", "45", id)
+		if code := mustRun(t, "docker", "inspect", "--format", "{{.State.ExitCode}}", id); code != "0" {
+			t.Errorf("it ended with %s:\n%s", code, mustRun(t, "docker", "logs", id))
 		}
-		must(t, "docker", "rm", id)
+		mustRun(t, "docker", "rm", id)
 	}
 	first := start()
-	must(t, "docker", "exec", first, "/sidelock", "run", "--lock", "nightly", "--", "/sidelock", "version")
-	for line := range strings.Lines(must(t, "docker", "exec", first, "/sidelock", "doctor")) {
-		// the disk may be busy
+	mustRun(t, "docker", "exec", first, "/sidelock", "run", "--lock", "nightly", "--", "/sidelock", "version")
+	for line := range strings.Lines(mustRun(t, "docker", "exec", first, "/sidelock", "doctor")) {
+		// Tolerate a disk warning, because the disk may be busy.
 		if check := strings.Fields(line); len(check) > 1 && (check[0] == "fail" || check[0] == "warn" && check[1] != "disk") {
 			t.Errorf("the doctor, in the container: %s", line)
 		}
 	}
-	end(first)
+	stop(first)
 	second := start()
-	if out := must(t, "docker", "exec", second, "/sidelock", "show", "nightly"); !strings.Contains(out, "released") {
+	if out := mustRun(t, "docker", "exec", second, "/sidelock", "show", "nightly"); !strings.Contains(out, "released") {
 		t.Errorf("a new container on the volume knows %q", out)
 	}
-	end(second)
+	stop(second)
 }
 
-// testDev runs the command of the README for systems other than Linux, and calls its sidecars from outside.
+// testDev runs the README's command for systems other than Linux, and sends requests to its sidecars from outside the
+// container.
 func testDev(t *testing.T) {
-	id := must(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
-	defer func() { must(t, "docker", "rm", "--force", "--volumes", id) }()
+	id := mustRun(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
+	defer func() { mustRun(t, "docker", "rm", "--force", "--volumes", id) }()
 	chaos.Until(t, time.Minute, "a group of three", func() error {
-		if out := must(t, "docker", "logs", id); !strings.Contains(out, "A group of 3") || !strings.Contains(out, "--pid host") {
+		if out := mustRun(t, "docker", "logs", id); !strings.Contains(out, "A group of 3") || !strings.Contains(out, "--pid host") {
 			return fmt.Errorf("it says %q", out)
 		}
 		return nil
 	})
 	call := func(port string, args ...string) string {
-		return must(t, "curl", append([]string{"-sS", "--max-time", "10", must(t, "docker", "port", id, port) + "/v1/locks/nightly"},
+		return mustRun(t, "curl", append([]string{"-sS", "--max-time", "10", mustRun(t, "docker", "port", id, port) + "/v1/locks/nightly"},
 			args...)...)
 	}
 	if out := call("5625", "-d", "owner=web-0"); !strings.Contains(out, `"state":"held"`) {
@@ -152,45 +153,45 @@ func testDev(t *testing.T) {
 	}
 }
 
-// group is what compose.yaml or another file makes.
-type group struct {
+// composeProject is a Docker Compose project.
+type composeProject struct {
 	t       *testing.T
 	command []string
 	project string
 	files   []string
 }
 
-func (g *group) compose(args ...string) (string, error) {
-	g.t.Helper()
-	all := append(slices.Clone(g.command[1:]), "--project-name", g.project)
-	for _, file := range g.files {
+func (p *composeProject) compose(args ...string) (string, error) {
+	p.t.Helper()
+	all := append(slices.Clone(p.command[1:]), "--project-name", p.project)
+	for _, file := range p.files {
 		all = append(all, "--file", file)
 	}
-	return command(g.t, "../../deploy", []string{"SIDELOCK_IMAGE=" + *image, "PROMETHEUS_PORT=0", "UI_PORT=0"}, g.command[0],
+	return runCommand(p.t, "../../deploy", []string{"SIDELOCK_IMAGE=" + *image, "PROMETHEUS_PORT=0", "UI_PORT=0"}, p.command[0],
 		append(all, args...)...)
 }
 
-func (g *group) must(args ...string) string {
-	g.t.Helper()
-	out, err := g.compose(args...)
+func (p *composeProject) mustCompose(args ...string) string {
+	p.t.Helper()
+	out, err := p.compose(args...)
 	if err != nil {
-		g.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	return out
 }
 
-// curl runs curl in the container of an application, as the application would.
-func (g *group) curl(app string, args ...string) (string, error) {
-	g.t.Helper()
-	return g.compose(append([]string{"exec", "-T", app, "curl", "-s", "--max-time", "10"}, args...)...)
+// curl runs curl in an application's container, as the application would.
+func (p *composeProject) curl(app string, args ...string) (string, error) {
+	p.t.Helper()
+	return p.compose(append([]string{"exec", "-T", app, "curl", "-s", "--max-time", "10"}, args...)...)
 }
 
-// whole waits until each application hears of three healthy voters.
-func (g *group) whole() {
-	g.t.Helper()
+// awaitHealthy waits until every application's sidecar reports three healthy voters and a Raft leader.
+func (p *composeProject) awaitHealthy() {
+	p.t.Helper()
 	for _, app := range []string{"app-1", "app-2", "app-3"} {
-		chaos.Until(g.t, 90*time.Second, app+" to hear of three healthy voters", func() error {
-			out, err := g.curl(app, "localhost:5625/v1/cluster")
+		chaos.Until(p.t, 90*time.Second, app+" to hear of three healthy voters", func() error {
+			out, err := p.curl(app, "localhost:5625/v1/cluster")
 			if err != nil {
 				return err
 			}
@@ -212,16 +213,16 @@ func (g *group) whole() {
 	}
 }
 
-// inCharge waits until an application other than one is in charge, as another hears it.
-func (g *group) inCharge(asked, not string) (name string) {
-	g.t.Helper()
-	chaos.Until(g.t, 60*time.Second, "an application to be in charge", func() error {
-		out, err := g.curl(asked, "localhost:5625/v1/elections/scheduler")
+// awaitLeader waits until the application via sees an election leader other than except, and returns its name.
+func (p *composeProject) awaitLeader(via, except string) (name string) {
+	p.t.Helper()
+	chaos.Until(p.t, 60*time.Second, "an application to be in charge", func() error {
+		out, err := p.curl(via, "localhost:5625/v1/elections/scheduler")
 		var e struct{ Leader *struct{ Value string } }
 		if err == nil {
 			err = json.Unmarshal([]byte(out), &e)
 		}
-		if err == nil && (e.Leader == nil || e.Leader.Value == not) {
+		if err == nil && (e.Leader == nil || e.Leader.Value == except) {
 			err = fmt.Errorf("%s", out)
 		}
 		if err == nil {
@@ -232,22 +233,22 @@ func (g *group) inCharge(asked, not string) (name string) {
 	return name
 }
 
-// says waits until an application has printed something.
-func (g *group) says(app, what string) {
-	g.t.Helper()
-	chaos.Until(g.t, 30*time.Second, app+" to say "+what, func() error {
-		if out := g.must("logs", "--no-color", app); !strings.Contains(out, what) {
+// awaitLog waits until an application's log contains what.
+func (p *composeProject) awaitLog(app, what string) {
+	p.t.Helper()
+	chaos.Until(p.t, 30*time.Second, app+" to say "+what, func() error {
+		if out := p.mustCompose("logs", "--no-color", app); !strings.Contains(out, what) {
 			return fmt.Errorf("it says %s", out)
 		}
 		return nil
 	})
 }
 
-// asks the Prometheus beside the group.
-func (g *group) prometheus(query, want string) {
-	g.t.Helper()
-	chaos.Until(g.t, 60*time.Second, query+" to be "+want, func() error {
-		out, err := g.curl("app-1", "--get", "--data-urlencode", "query="+query, "prometheus:9090/api/v1/query")
+// awaitQueryResult waits until the project's Prometheus returns want for a query.
+func (p *composeProject) awaitQueryResult(query, want string) {
+	p.t.Helper()
+	chaos.Until(p.t, 60*time.Second, query+" to be "+want, func() error {
+		out, err := p.curl("app-1", "--get", "--data-urlencode", "query="+query, "prometheus:9090/api/v1/query")
 		if err != nil {
 			return err
 		}
@@ -267,22 +268,22 @@ func (g *group) prometheus(query, want string) {
 // composeCommand returns the command that runs Docker Compose on this machine.
 func composeCommand(t *testing.T) []string {
 	t.Helper()
-	if _, err := command(t, "", nil, "docker", "compose", "version"); err == nil {
+	if _, err := runCommand(t, "", nil, "docker", "compose", "version"); err == nil {
 		return []string{"docker", "compose"}
 	}
 	testenv.Require(t, "docker-compose")
 	return []string{"docker-compose"}
 }
 
-// testScale runs three copies of an application with one sidecar, and replaces the sidecar.
+// testScale runs three replicas of an application that share one sidecar, and replaces the sidecar.
 func testScale(t *testing.T) {
-	g := &group{t, composeCommand(t), fmt.Sprintf("sidelockscale%d", os.Getpid()), []string{"compose/scale.yaml"}}
-	curlImage(t)
-	defer func() { g.must("down", "--volumes", "--timeout", "5") }()
-	g.must("up", "--detach", "--no-build", "--scale", "app=3")
-	g.says("app", "is in charge")
+	p := &composeProject{t, composeCommand(t), fmt.Sprintf("sidelockscale%d", os.Getpid()), []string{"compose/scale.yaml"}}
+	ensureCurlImage(t)
+	defer func() { p.mustCompose("down", "--volumes", "--timeout", "5") }()
+	p.mustCompose("up", "--detach", "--no-build", "--scale", "app=3")
+	p.awaitLog("app", "is in charge")
 	leader := func() string {
-		out, err := g.curl("app", "sidelock:5625/v1/elections/scheduler?consistency=local")
+		out, err := p.curl("app", "sidelock:5625/v1/elections/scheduler?consistency=local")
 		var e struct{ Leader struct{ Token json.Number } }
 		if err == nil {
 			err = json.Unmarshal([]byte(out), &e)
@@ -293,10 +294,10 @@ func testScale(t *testing.T) {
 		return e.Leader.Token.String()
 	}
 	before := leader()
-	g.must("up", "--detach", "--no-build", "--no-deps", "--force-recreate", "sidelock")
-	g.says("app", "is connected to no sidecar")
+	p.mustCompose("up", "--detach", "--no-build", "--no-deps", "--force-recreate", "sidelock")
+	p.awaitLog("app", "is connected to no sidecar")
 	chaos.Until(t, 30*time.Second, "a leader again", func() error {
-		out := g.must("logs", "--no-color", "app")
+		out := p.mustCompose("logs", "--no-color", "app")
 		if strings.Count(out, "is in charge") < 2 {
 			return errors.New(out)
 		}
@@ -307,64 +308,63 @@ func testScale(t *testing.T) {
 	}
 }
 
-// testCompose runs the group of compose.yaml, kills a sidecar, and then cuts another one off its
-// network.
+// testCompose runs the cluster of compose.yaml, kills one sidecar, and then disconnects another from the network.
 func testCompose(t *testing.T) {
-	g := &group{t, composeCommand(t), fmt.Sprintf("sidelocktest%d", os.Getpid()), []string{"compose.yaml", "compose/ui.yaml"}}
-	curlImage(t)
-	prometheusImage(t)
+	p := &composeProject{t, composeCommand(t), fmt.Sprintf("sidelocktest%d", os.Getpid()), []string{"compose.yaml", "compose/ui.yaml"}}
+	ensureCurlImage(t)
+	ensurePrometheusImage(t)
 	defer func() {
 		if t.Failed() {
-			out, err := g.compose("logs", "--no-color", "--tail", "30")
+			out, err := p.compose("logs", "--no-color", "--tail", "30")
 			t.Logf("%s %v", out, err)
 		}
-		g.must("down", "--volumes", "--timeout", "5")
+		p.mustCompose("down", "--volumes", "--timeout", "5")
 	}()
-	g.must("up", "--detach", "--no-build")
-	g.whole()
-	out, err := g.curl("app-1", "-d", "ttl=5m", "localhost:5625/v1/locks/nightly")
+	p.mustCompose("up", "--detach", "--no-build")
+	p.awaitHealthy()
+	out, err := p.curl("app-1", "-d", "ttl=5m", "localhost:5625/v1/locks/nightly")
 	if err != nil || !strings.Contains(out, `"state":"held"`) {
 		t.Fatalf("the first curl: %s %v", out, err)
 	}
-	page := "http://" + strings.TrimSpace(g.must("port", "pod-1", "5625")) + "/ui"
-	if out := must(t, "curl", "-s", "--max-time", "10", page); !strings.Contains(out, "<html") {
+	page := "http://" + strings.TrimSpace(p.mustCompose("port", "pod-1", "5625")) + "/ui"
+	if out := mustRun(t, "curl", "-s", "--max-time", "10", page); !strings.Contains(out, "<html") {
 		t.Errorf("%s, from this machine: %s", page, out)
 	}
-	g.prometheus(`sum(up{job="sidelock"})`, "3")
-	if out, err := g.curl("app-1", "prometheus:9090/api/v1/rules"); err != nil ||
+	p.awaitQueryResult(`sum(up{job="sidelock"})`, "3")
+	if out, err := p.curl("app-1", "prometheus:9090/api/v1/rules"); err != nil ||
 		!strings.Contains(out, `"SidelockNoLeader"`) {
 		t.Errorf("the alerts: %s %v", out, err)
 	}
 
-	// The application that is in charge loses its sidecar.
-	first := g.inCharge("app-1", "")
+	// Kill the sidecar of the leading application.
+	first := p.awaitLeader("app-1", "")
 	n := strings.TrimPrefix(first, "web-")
 	witness := "app-" + map[string]string{"1": "2", "2": "3", "3": "1"}[n]
-	g.says("app-"+n, first+" is in charge")
-	g.must("kill", "sidecar-"+n)
-	g.says("app-"+n, first+" is connected to no sidecar, and not in charge")
-	second := g.inCharge(witness, first)
+	p.awaitLog("app-"+n, first+" is in charge")
+	p.mustCompose("kill", "sidecar-"+n)
+	p.awaitLog("app-"+n, first+" is connected to no sidecar, and not in charge")
+	second := p.awaitLeader(witness, first)
 	t.Logf("%s was in charge, then %s", first, second)
-	if out, err := g.curl(witness, "localhost:5625/v1/locks/nightly"); err != nil ||
+	if out, err := p.curl(witness, "localhost:5625/v1/locks/nightly"); err != nil ||
 		!strings.Contains(out, `"holders":[{`) {
 		t.Errorf("the lock after that: %s %v", out, err)
 	}
-	g.must("start", "sidecar-"+n)
-	g.whole() // the application asks its new sidecar, though nobody has restarted it
+	p.mustCompose("start", "sidecar-"+n)
+	p.awaitHealthy() // the application reconnects without being restarted
 
-	// One is cut off, and comes back.
+	// Partition the new leader, then heal the partition.
 	n = strings.TrimPrefix(second, "web-")
 	witness = "app-" + map[string]string{"1": "2", "2": "3", "3": "1"}[n]
-	container, network := strings.TrimSpace(g.must("ps", "--quiet", "pod-"+n)), g.project+"_default"
-	must(t, "docker", "network", "disconnect", network, container)
-	third := g.inCharge(witness, second)
+	container, network := strings.TrimSpace(p.mustCompose("ps", "--quiet", "pod-"+n)), p.project+"_default"
+	mustRun(t, "docker", "network", "disconnect", network, container)
+	third := p.awaitLeader(witness, second)
 	t.Logf("then %s", third)
-	g.says("app-"+n, `hears: {"event":"lost"`)
-	must(t, "docker", "network", "connect", "--alias", "pod-"+n, network, container)
-	g.whole()
+	p.awaitLog("app-"+n, `hears: {"event":"lost"`)
+	mustRun(t, "docker", "network", "connect", "--alias", "pod-"+n, network, container)
+	p.awaitHealthy()
 
-	// An application restarts, and its sidecar does not notice.
-	g.must("restart", "--timeout", "1", "app-1")
-	g.whole()
-	g.prometheus(`sum(up{job="sidelock"})`, "3")
+	// Restarting an application does not affect its sidecar.
+	p.mustCompose("restart", "--timeout", "1", "app-1")
+	p.awaitHealthy()
+	p.awaitQueryResult(`sum(up{job="sidelock"})`, "3")
 }

@@ -1,7 +1,6 @@
-// Package hostile runs a group of real sidecars against careless and hostile clients. It is for
-// tests only.
+// Package hostile tests a cluster of real sidecars against misbehaving and malicious clients. It contains only tests.
 //
-// The catalogue in catalogue_linux_test.go lists what such clients do. During each behaviour, other
-// clients must keep their locks, probes must be answered, and each sidecar must stay within the
-// memory limit of deploy/. To test another behaviour, add an entry to the catalogue.
+// The catalog in catalog_linux_test.go lists the abusive behaviors. During each of them, other clients must keep
+// their locks, health probes must succeed, and every sidecar must stay within the memory limit set in deploy/. To
+// test another behavior, add an entry to the catalog.
 package hostile

@@ -21,12 +21,12 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-var each = flag.Duration("hostile", time.Second, "how long each behaviour lasts")
+var attackDuration = flag.Duration("hostile", time.Second, "how long each behaviour lasts")
 
-// The memory of a sidecar, as in the manifests of deploy/.
+// The memory settings of a sidecar, as in the manifests in deploy/.
 const (
-	memoryGoal  = "GOMEMLIMIT=180MiB"
-	memoryLimit = 256 << 20
+	goMemLimitEnv = "GOMEMLIMIT=180MiB"
+	memoryLimit   = 256 << 20
 )
 
 func TestMain(m *testing.M) {
@@ -34,29 +34,29 @@ func TestMain(m *testing.M) {
 	os.Exit(chaos.Main(m))
 }
 
-// TestCatalogue_OneHostileClient_OthersKeepLocks attacks the first Raft leader of a full group,
-// because all others depend on it. The leader may change.
-func TestCatalogue_OneHostileClient_OthersKeepLocks(t *testing.T) {
-	g := chaos.Plan(t, 3, "--ops-addr", "127.0.0.1:0")
-	for _, n := range g.Nodes {
-		n.Env = []string{memoryGoal}
+// TestCatalog_HostileClients_OthersKeepLocks attacks the initial Raft leader of a nearly full cluster, because all
+// other nodes depend on it. Leadership may move during the test.
+func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
+	cluster := chaos.Plan(t, 3, "--ops-addr", "127.0.0.1:0")
+	for _, n := range cluster.Nodes {
+		n.Env = []string{goMemLimitEnv}
 		n.Start()
 	}
-	g.AwaitReady()
-	fill(t, g.Nodes)
-	attacked := g.Leader()
-	another := g.Others(attacked)[0]
+	cluster.AwaitReady()
+	fillCluster(t, cluster.Nodes)
+	attacked := cluster.Leader()
+	another := cluster.Others(attacked)[0]
 	ops := regexp.MustCompile(`msg="serving probes and metrics" addr=(\S+)`).FindStringSubmatch(attacked.Log())[1]
 	hold := attacked.Hold("/v1/locks/of-a-stream", "ttl", ttl.String()).Begun(t)
 	hold.Await(ttl, "held")
-	all := others(t, attacked, another, ops)
+	all := newBystanders(t, attacked, another, ops)
 
 	var table strings.Builder
 	fmt.Fprintf(&table, "\n| behaviour | clients | slowest renewal of others | peak memory |\n|---|---|---|---|\n")
-	for i := range catalogue {
-		b := &catalogue[i]
+	for i := range catalog {
+		b := &catalog[i]
 		t.Run(b.name, func(t *testing.T) {
-			for _, n := range g.Nodes {
+			for _, n := range cluster.Nodes {
 				n.ResetPeak()
 			}
 			addr := attacked.API
@@ -64,11 +64,11 @@ func TestCatalogue_OneHostileClient_OthersKeepLocks(t *testing.T) {
 				addr = ops
 			}
 			stop := b.attack(t, addr)
-			slowest := check(t, all, *each)
-			unread := unread(t, addr)
+			slowest := checkBystanders(t, all, *attackDuration)
+			unread := socketBufferBytes(t, addr)
 			stop()
 			var peak int64
-			for _, n := range g.Nodes {
+			for _, n := range cluster.Nodes {
 				peak = max(peak, n.Peak())
 			}
 			if peak += unread; peak > memoryLimit {
@@ -86,27 +86,27 @@ func TestCatalogue_OneHostileClient_OthersKeepLocks(t *testing.T) {
 	t.Log(table.String())
 }
 
-// fill fills the group nearly to its limits, and makes the locks that the catalogue names.
-func fill(t *testing.T, nodes []*chaos.Node) {
+// fillCluster fills the cluster nearly to its limits, and acquires the locks that the catalog refers to.
+func fillCluster(t *testing.T, nodes []*chaos.Node) {
 	t.Helper()
 	const (
-		locks   = 36_000 // of 40,000
-		size    = 350    // bytes of metadata of each, of 32 MiB together
+		locks   = 36_000 // the limit is 40,000
+		size    = 350    // metadata bytes per lock; the total limit is 32 MiB
 		clients = 64
 	)
 	node := nodes[0]
 	node.Post("/v1/locks/"+heldLock, "ttl", "1h").Want(t, 201)
 	for range 16 {
-		node.Post("/v1/locks/"+semaphore, "ttl", "1h", "limit", "16", "metadata.k", long(lease.MaxMetadataBytes-1)).Want(t, 201)
+		node.Post("/v1/locks/"+semaphore, "ttl", "1h", "limit", "16", "metadata.k", filler(lease.MaxMetadataBytes-1)).Want(t, 201)
 	}
 	client := http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}}
 	defer client.CloseIdleConnections()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for c := range clients {
-		all.Go(func() {
+		wg.Go(func() {
 			for i := c; i < locks && !t.Failed(); i += clients {
 				resp, err := client.PostForm(fmt.Sprintf("http://%s/v1/locks/full-%d", nodes[i%len(nodes)].API, i),
-					url.Values{"ttl": {"1h"}, "metadata.k": {long(size)}})
+					url.Values{"ttl": {"1h"}, "metadata.k": {filler(size)}})
 				if err != nil {
 					t.Error(err)
 					return
@@ -118,12 +118,12 @@ func fill(t *testing.T, nodes []*chaos.Node) {
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// unread returns the memory that the kernel takes for what clients of an address have sent and the
-// sidecar has not read, or the other way round. It counts towards the memory of a container.
-func unread(t *testing.T, addr string) (sum int64) {
+// socketBufferBytes returns the bytes in the kernel's send and receive queues for all connections to addr. They count
+// toward a container's memory limit.
+func socketBufferBytes(t *testing.T, addr string) (sum int64) {
 	t.Helper()
 	ip, err := netip.ParseAddrPort(addr)
 	if err != nil {
@@ -137,7 +137,7 @@ func unread(t *testing.T, addr string) (sum int64) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(sockets)) {
-		if f := strings.Fields(line); f[1] == local && f[3] != listening {
+		if f := strings.Fields(line); f[1] == local && f[3] != tcpListenState {
 			var sent, received int64
 			if _, err := fmt.Sscanf(f[4], "%X:%X", &sent, &received); err != nil {
 				t.Fatalf("%s: %v", line, err)
@@ -148,4 +148,4 @@ func unread(t *testing.T, addr string) (sum int64) {
 	return sum
 }
 
-const listening = "0A" // state of a socket in /proc/net/tcp
+const tcpListenState = "0A" // socket state in /proc/net/tcp

@@ -14,23 +14,23 @@ import (
 )
 
 const (
-	pauseAfterRefusal = 50 * time.Millisecond  // of a client that cannot connect
-	sipEvery          = 100 * time.Millisecond // pause of clients that read or write slowly
-	sipBytes          = 100
+	dialBackoff    = 50 * time.Millisecond  // after a failed connection attempt
+	slowIOInterval = 100 * time.Millisecond // between slow reads or writes
+	slowReadBytes  = 100
 )
 
-// loadVariable names the behaviour and the address for a process that runs the load. Other clients
-// must not wait for goroutines of the load, so it has a process of its own.
-const loadVariable = "TEST_HOSTILE_LOAD"
+// loadEnv names the environment variable that passes the address and the behavior to the load process. The load runs
+// in a separate process so that its goroutines cannot delay the well-behaved clients.
+const loadEnv = "TEST_HOSTILE_LOAD"
 
-// attack starts a process with the clients of a behaviour. stop ends it.
-func (b *behaviour) attack(t *testing.T, addr string) (stop func()) {
+// attack starts a process that runs the behavior's clients, and returns a function that stops it.
+func (b *behavior) attack(t *testing.T, addr string) (stop func()) {
 	t.Helper()
 	c := exec.Command(os.Args[0])
-	// One processor is left to the sidecars.
-	c.Env = append(os.Environ(), loadVariable+"="+addr+" "+b.name, "GOMAXPROCS=1")
+	// Leave a CPU for the sidecars.
+	c.Env = append(os.Environ(), loadEnv+"="+addr+" "+b.name, "GOMAXPROCS=1")
 	c.Stdout, c.Stderr = os.Stderr, os.Stderr
-	in, err := c.StdinPipe() // it closes when this process ends, whatever the reason
+	in, err := c.StdinPipe() // closed when this process exits for any reason
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,65 +45,65 @@ func (b *behaviour) attack(t *testing.T, addr string) (stop func()) {
 	}
 }
 
-// runLoad runs the load that the environment names, if there is one, until standard input ends.
+// runLoad runs the load specified by loadEnv, if any, and exits when standard input is closed.
 func runLoad() {
-	addr, name, given := strings.Cut(os.Getenv(loadVariable), " ")
+	addr, name, given := strings.Cut(os.Getenv(loadEnv), " ")
 	if !given {
 		return
 	}
-	b := &catalogue[slices.IndexFunc(catalogue, func(b behaviour) bool { return b.name == name })]
+	b := &catalog[slices.IndexFunc(catalog, func(b behavior) bool { return b.name == name })]
 	for n := range b.clients {
 		go func() {
 			for ; ; n += b.clients {
-				b.once(addr, n)
+				b.runOnce(addr, n)
 			}
 		}()
 	}
 	_, _ = io.Copy(io.Discard, os.Stdin)
-	os.Exit(0) // the kernel closes all connections at once
+	os.Exit(0) // the kernel closes all connections
 }
 
-func (b *behaviour) once(addr string, n int) {
-	// Each address has ports of its own, so that the load leaves some to other clients.
+func (b *behavior) runOnce(addr string, n int) {
+	// Each source address has its own ephemeral ports, so the load cannot exhaust those of other clients.
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 200, 0, byte(1+n%200))}}
 	c, err := dialer.Dial("tcp", addr)
 	if err != nil {
-		<-time.After(pauseAfterRefusal)
+		<-time.After(dialBackoff)
 		return
 	}
 	defer c.Close()
-	if _, err := io.WriteString(c, b.send(n)); err == nil {
-		b.then(c)
+	if _, err := io.WriteString(c, b.request(n)); err == nil {
+		b.afterSend(c)
 	}
 }
 
-// read reads until the sidecar disconnects.
-func read(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
+// readAll reads until the sidecar disconnects.
+func readAll(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
 
-// hangUp disconnects at once.
-func hangUp(net.Conn) {}
+// disconnect returns immediately, which closes the connection.
+func disconnect(net.Conn) {}
 
-// sip reads a little at a time.
-func sip(c net.Conn) {
-	_ = c.(*net.TCPConn).SetReadBuffer(4 << 10) // else the kernel reads ahead
-	for b := make([]byte, sipBytes); ; <-time.After(sipEvery) {
+// readSlowly reads a few bytes at a time.
+func readSlowly(c net.Conn) {
+	_ = c.(*net.TCPConn).SetReadBuffer(4 << 10) // otherwise the kernel reads ahead
+	for b := make([]byte, slowReadBytes); ; <-time.After(slowIOInterval) {
 		if _, err := c.Read(b); err != nil {
 			return
 		}
 	}
 }
 
-// drip sends one byte at a time.
-func drip(c net.Conn) {
-	for ; ; <-time.After(sipEvery) {
+// writeSlowly sends one byte at a time.
+func writeSlowly(c net.Conn) {
+	for ; ; <-time.After(slowIOInterval) {
 		if _, err := io.WriteString(c, "x"); err != nil {
 			return
 		}
 	}
 }
 
-// pour returns a client that sends a text again and again, and reads nothing.
-func pour(text string) func(net.Conn) {
+// flood returns a function that sends text repeatedly and never reads.
+func flood(text string) func(net.Conn) {
 	return func(c net.Conn) {
 		for {
 			if _, err := io.WriteString(c, text); err != nil {

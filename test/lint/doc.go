@@ -1,9 +1,7 @@
-// Package lint holds the project's own rules about its source, as an ordinary
-// Go test over the tree: which package may import which, what the replicated
-// state machine must not do, and what the pages may name. Forbidden calls and the
-// sizes of files and functions are in .golangci.yaml.
+// Package lint checks the project's own source rules in an ordinary Go test: which packages may import which, what
+// the replicated state machine must not do, and whether the tests and links mentioned in the documentation exist.
+// Forbidden calls and size limits for files and functions are configured in .golangci.yaml instead.
 //
-// Begin with [rules]; every rule is one function from a [tree] to findings. The
-// import table is in imports.go and is the one place that says it. Each rule has
-// a small source in lint_test.go that it must catch.
+// [rules] lists all rules. Each is a function that inspects a [sourceTree] and reports findings. The allowed imports
+// are defined in imports.go, and samples_test.go has sample violations that each rule must detect.
 package lint

@@ -50,8 +50,8 @@ func TestFindingsPage_ListsEveryScript(t *testing.T) {
 
 var firstSentence = regexp.MustCompile(`^.*?[^.]\.( |$)`)
 
-// findingRow returns the row of a script. Its header begins with "SOFTWARE: what happens." and "Expected by
-// most people: …".
+// findingRow returns the table row for a script, whose header must start with "SOFTWARE: what happens." and "Expected
+// by most people: …".
 func findingRow(script string) (string, error) {
 	text, err := os.ReadFile(script)
 	if err != nil {

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// direction says which of the project's packages a package may import. A path
-// that ends in /... includes everything below. A package may always import what
-// lies below itself. Test files are free: they bring the parts together.
-type direction struct {
+// importRule maps a package pattern to the patterns that it may import (in confinedModules, to those that may import
+// it). A pattern ending in /... also matches all subpackages. Test files are exempt, because they wire packages
+// together.
+type importRule struct {
 	from string
 	to   []string
 }
@@ -20,9 +20,9 @@ var layers = []string{
 	".", "bench", "tools", "test", "cli", "server", "httpapi", "raftnode", "lease", "metrics", "client", "api", "internal",
 }
 
-// directions is the complete import graph, and every package must match an entry. The first match
-// applies. No entry may contradict layers.
-var directions = []direction{
+// allowedImports is the complete import graph, and every package must match an entry. The first match applies. No
+// entry may contradict layers.
+var allowedImports = []importRule{
 	{".", []string{"cli", "server", "raftnode", "internal/timerslack"}},
 	{"cli/candidate", []string{"client", "api"}},
 	{"cli/...", []string{"cli/...", "server/config", "server/fdlimit", "httpapi/...", "raftnode", "lease", "metrics",
@@ -76,9 +76,8 @@ var directions = []direction{
 		"lease/...", "internal/reload"}},
 }
 
-// onlyStd lists the packages that may import nothing from elsewhere but the
-// given modules.
-var onlyStd = []direction{
+// allowedThirdParty lists the packages that may import no third-party modules other than the given ones.
+var allowedThirdParty = []importRule{
 	{"lease/...", []string{"github.com/tidwall/btree"}},
 	{"metrics", []string{"github.com/prometheus/client_golang/..."}},
 	{"internal/reload", nil},
@@ -88,9 +87,8 @@ var onlyStd = []direction{
 	{"test/lint", nil},
 }
 
-// confined lists modules that only some packages may know, so that each can be
-// replaced in one place.
-var confined = []direction{
+// confinedModules lists the modules that only certain packages may import, so that each can be replaced in one place.
+var confinedModules = []importRule{
 	{"github.com/gin-gonic/gin/...", []string{"httpapi/..."}},
 	{"github.com/hashicorp/raft/...", []string{"raftnode/...", "internal/..."}},
 	{"github.com/hashicorp/raft-boltdb/...", []string{"raftnode/...", "internal/..."}},
@@ -101,7 +99,7 @@ var confined = []direction{
 	{"github.com/anishathalye/porcupine/...", []string{"test/support/linearizability"}},
 }
 
-// matches says whether path is pattern, or below it if pattern ends in /...
+// matches reports whether path equals pattern or, if pattern ends in /..., is below it.
 func matches(pattern, path string) bool {
 	base, deep := strings.CutSuffix(pattern, "/...")
 	return path == base || deep && strings.HasPrefix(path, base+"/")
@@ -111,27 +109,27 @@ func anyMatches(patterns []string, path string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return matches(p, path) })
 }
 
-// lookup finds the row of table for path.
-func lookup(table []direction, path string) (direction, bool) {
-	i := slices.IndexFunc(table, func(d direction) bool { return matches(d.from, path) })
+// lookup returns the first entry of table that matches path.
+func lookup(table []importRule, path string) (importRule, bool) {
+	i := slices.IndexFunc(table, func(d importRule) bool { return matches(d.from, path) })
 	if i < 0 {
-		return direction{}, false
+		return importRule{}, false
 	}
 	return table[i], true
 }
 
-func checkImports(t *tree, found report) {
-	t.shipped(func(f *goFile) {
-		d, known := lookup(directions, f.dir)
+func checkImports(t *sourceTree, report reportFunc) {
+	t.forEachNonTestFile(func(f *goFile) {
+		d, known := lookup(allowedImports, f.dir)
 		if !known {
-			found(f.path,
+			report(f.path,
 				"package %s is not in the import table; decide what it may import and add it to test/lint/imports.go", f.dir)
 			return
 		}
 		for _, spec := range f.ast.Imports {
-			own, ok := ownPackage(importPath(spec))
+			own, ok := moduleRelativePath(importPath(spec))
 			if ok && !anyMatches(d.to, own) {
-				found(f.at(spec),
+				report(f.position(spec),
 					"%s must not import %s: imports run one way; declare an interface here and let server connect them",
 					f.dir, own)
 			}
@@ -139,35 +137,35 @@ func checkImports(t *tree, found report) {
 	})
 }
 
-// ownPackage gives a package of this module as a path from the module's root.
-func ownPackage(path string) (string, bool) {
+// moduleRelativePath returns an import path relative to the module root, and whether it belongs to this module.
+func moduleRelativePath(path string) (string, bool) {
 	if path == modulePath {
 		return ".", true
 	}
 	return strings.CutPrefix(path, modulePath+"/")
 }
 
-func checkThirdParty(t *tree, found report) {
-	t.shipped(func(f *goFile) {
+func checkThirdParty(t *sourceTree, report reportFunc) {
+	t.forEachNonTestFile(func(f *goFile) {
 		for _, spec := range f.ast.Imports {
-			checkForeign(f, spec, found)
+			checkThirdPartyImport(f, spec, report)
 		}
 	})
 }
 
-func checkForeign(f *goFile, spec *ast.ImportSpec, found report) {
+func checkThirdPartyImport(f *goFile, spec *ast.ImportSpec, report reportFunc) {
 	p := importPath(spec)
 	if spec.Name != nil && spec.Name.Name == "." {
-		found(f.at(spec), "no dot imports: a reader, and this lint, must see where a name comes from")
+		report(f.position(spec), "no dot imports: a reader, and this lint, must see where a name comes from")
 	}
 	first, _, _ := strings.Cut(p, "/")
-	if _, own := ownPackage(p); own || !strings.Contains(first, ".") {
-		return // the standard library has no dot in its first part
+	if _, own := moduleRelativePath(p); own || !strings.Contains(first, ".") {
+		return // standard library paths have no dot in the first element
 	}
-	if d, ok := lookup(onlyStd, f.dir); ok && !anyMatches(d.to, p) {
-		found(f.at(spec), "%s must not import %s: beyond the standard library it may import only %v", f.dir, p, d.to)
+	if d, ok := lookup(allowedThirdParty, f.dir); ok && !anyMatches(d.to, p) {
+		report(f.position(spec), "%s must not import %s: beyond the standard library it may import only %v", f.dir, p, d.to)
 	}
-	if d, ok := lookup(confined, p); ok && !anyMatches(d.to, f.dir) {
-		found(f.at(spec), "%s must not import %s: only %v may", f.dir, p, d.to)
+	if d, ok := lookup(confinedModules, p); ok && !anyMatches(d.to, f.dir) {
+		report(f.position(spec), "%s must not import %s: only %v may", f.dir, p, d.to)
 	}
 }

@@ -15,7 +15,7 @@ func TestImportTable_NeverPointsUpward(t *testing.T) {
 		}
 		return i
 	}
-	for _, d := range directions {
+	for _, d := range allowedImports {
 		for _, to := range d.to {
 			if layer(to) < layer(d.from) {
 				t.Errorf("the import table allows %s to import %s, which is in a higher layer", d.from, to)

@@ -5,20 +5,20 @@ import (
 	"go/token"
 )
 
-// leaseDir holds the replicated state machine. Every replica must compute the
-// same from the same log, so nothing in it may depend on where or when it runs.
+// leaseDir contains the replicated state machine. Every replica must compute the same state from the same log, so
+// nothing in it may depend on where or when it runs.
 const leaseDir = "lease"
 
-func (t *tree) leaseFiles(visit func(*goFile)) {
-	t.shipped(func(f *goFile) {
-		if f.in(leaseDir) {
+func (t *sourceTree) forEachLeaseFile(visit func(*goFile)) {
+	t.forEachNonTestFile(func(f *goFile) {
+		if f.inDir(leaseDir) {
 			visit(f)
 		}
 	})
 }
 
-func checkLeaseConcurrency(t *tree, found report) {
-	t.leaseFiles(func(f *goFile) {
+func checkLeaseConcurrency(t *sourceTree, report reportFunc) {
+	t.forEachLeaseFile(func(f *goFile) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			var what string
 			switch n := n.(type) {
@@ -36,7 +36,7 @@ func checkLeaseConcurrency(t *tree, found report) {
 				}
 			}
 			if what != "" {
-				found(f.at(n), "%s in the state machine: the order of its steps must follow from the log alone", what)
+				report(f.position(n), "%s in the state machine: the order of its steps must follow from the log alone", what)
 			}
 			return true
 		})

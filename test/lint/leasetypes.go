@@ -17,26 +17,25 @@ import (
 	"strings"
 )
 
-// checkLeaseMapOrder finds every place where the order of a Go map, which
-// differs from run to run, could reach the state.
-func checkLeaseMapOrder(t *tree, found report) {
-	t.leaseTypes(func(f *goFile, info *types.Info) {
+// checkLeaseMapOrder reports map iteration, whose nondeterministic order could affect the replicated state.
+func checkLeaseMapOrder(t *sourceTree, report reportFunc) {
+	t.forEachTypedLeaseFile(func(f *goFile, info *types.Info) {
 		sorted := map[ast.Node]bool{}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.RangeStmt:
-				if overMap(info.TypeOf(n.X)) {
-					found(f.at(n),
+				if mayBeMap(info.TypeOf(n.X)) {
+					report(f.position(n),
 						"range over a map: its order differs between replicas; use an ordered map, or slices.Sorted(maps.Keys(m))")
 				}
 			case *ast.CallExpr:
-				// Parents come first: the argument of slices.Sorted is excused before it is seen.
+				// Parents are visited first, so the argument of slices.Sorted is exempted before it is checked.
 				if p, name, ok := f.pkgSelector(n.Fun); ok && p == "slices" && name == "Sorted" && len(n.Args) == 1 {
 					sorted[n.Args[0]] = true
 				}
 				if p, name, ok := f.pkgSelector(n.Fun); ok && p == "maps" && !sorted[n] &&
 					(name == "Keys" || name == "Values" || name == "All") {
-					found(f.at(n),
+					report(f.position(n),
 						"maps.%s yields in an order that differs between replicas; use an ordered map, or slices.Sorted(maps.Keys(m))",
 						name)
 				}
@@ -46,9 +45,9 @@ func checkLeaseMapOrder(t *tree, found report) {
 	})
 }
 
-// overMap says whether ranging over t would follow map order. A type parameter
-// is counted as a map, since it may be one.
-func overMap(t types.Type) bool {
+// mayBeMap reports whether ranging over t could follow map order. A type parameter counts as a map, since it may be
+// one.
+func mayBeMap(t types.Type) bool {
 	if t == nil {
 		return false
 	}
@@ -59,10 +58,10 @@ func overMap(t types.Type) bool {
 	return ok
 }
 
-// checkLeaseFloat finds floating point, whose results may differ between
-// processors (fused multiply-add) and so between replicas.
-func checkLeaseFloat(t *tree, found report) {
-	t.leaseTypes(func(f *goFile, info *types.Info) {
+// checkLeaseFloat reports floating-point expressions, whose results may differ between processors (fused
+// multiply-add) and therefore between replicas.
+func checkLeaseFloat(t *sourceTree, report reportFunc) {
+	t.forEachTypedLeaseFile(func(f *goFile, info *types.Info) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			e, ok := n.(ast.Expr)
 			if !ok {
@@ -70,7 +69,7 @@ func checkLeaseFloat(t *tree, found report) {
 			}
 			b, ok := underlying(info.TypeOf(e)).(*types.Basic)
 			if ok && b.Info()&(types.IsFloat|types.IsComplex) != 0 && b.Info()&types.IsUntyped == 0 {
-				found(f.at(n), "floating point in the state machine: count in integers")
+				report(f.position(n), "floating point in the state machine: count in integers")
 				return false
 			}
 			return true
@@ -85,17 +84,17 @@ func underlying(t types.Type) types.Type {
 	return t.Underlying()
 }
 
-// checkLeaseTypes reports what keeps the rules about types from working.
-func checkLeaseTypes(t *tree, found report) {
+// checkLeaseTypes reports type-checking errors, which would otherwise silently disable the rules that need types.
+func checkLeaseTypes(t *sourceTree, report reportFunc) {
 	for _, p := range t.leasePackages() {
 		if p.err != nil {
-			found(p.dir, "cannot check its types: %v", p.err)
+			report(p.dir, "cannot check its types: %v", p.err)
 		}
 	}
 }
 
-// leaseTypes visits the files of the state machine whose types are known.
-func (t *tree) leaseTypes(visit func(*goFile, *types.Info)) {
+// forEachTypedLeaseFile calls visit for every file of the state machine whose package type-checks.
+func (t *sourceTree) forEachTypedLeaseFile(visit func(*goFile, *types.Info)) {
 	for _, p := range t.leasePackages() {
 		if p.err != nil {
 			continue // reported by checkLeaseTypes
@@ -106,7 +105,7 @@ func (t *tree) leaseTypes(visit func(*goFile, *types.Info)) {
 	}
 }
 
-// typedPackage is a package with its types.
+// typedPackage is a type-checked package.
 type typedPackage struct {
 	dir   string
 	files []*goFile
@@ -114,14 +113,14 @@ type typedPackage struct {
 	err   error
 }
 
-// leasePackages checks the types of the state machine's packages, once.
-func (t *tree) leasePackages() []*typedPackage {
+// leasePackages type-checks the state machine's packages and caches the result.
+func (t *sourceTree) leasePackages() []*typedPackage {
 	if t.typed != nil {
 		return t.typed
 	}
 	var packages []*typedPackage
-	t.leaseFiles(func(f *goFile) {
-		if !f.built() {
+	t.forEachLeaseFile(func(f *goFile) {
+		if !f.inDefaultBuild() {
 			return
 		}
 		i := slices.IndexFunc(packages, func(p *typedPackage) bool { return p.dir == f.dir })
@@ -138,7 +137,7 @@ func (t *tree) leasePackages() []*typedPackage {
 	return packages
 }
 
-func (p *typedPackage) check(t *tree) {
+func (p *typedPackage) check(t *sourceTree) {
 	p.info = &types.Info{
 		Types: map[ast.Expr]types.TypeAndValue{},
 		Defs:  map[*ast.Ident]types.Object{},
@@ -152,9 +151,9 @@ func (p *typedPackage) check(t *tree) {
 	_, p.err = conf.Check(modulePath+"/"+p.dir, t.fset, syntax, p.info)
 }
 
-// built says whether an ordinary build includes the file. One behind a tag of
-// the project's own may declare a thing a second time.
-func (f *goFile) built() bool {
+// inDefaultBuild reports whether a build without custom tags includes the file. A file behind a custom tag may
+// redeclare identifiers.
+func (f *goFile) inDefaultBuild() bool {
 	for _, group := range f.ast.Comments {
 		for _, c := range group.List {
 			if expr, err := constraint.Parse(c.Text); err == nil && c.Pos() < f.ast.Package {
@@ -167,9 +166,9 @@ func (f *goFile) built() bool {
 	return true
 }
 
-// resolve lets the rules that need types import what dir and everything below
-// it imports. Without such a package it does nothing.
-func (t *tree) resolve(root, dir string) error {
+// resolveImports makes the dependencies of dir and its subpackages available to the type checker. It does nothing if
+// dir does not exist.
+func (t *sourceTree) resolveImports(root, dir string) error {
 	if _, err := os.Stat(root + "/" + dir); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -181,12 +180,11 @@ func (t *tree) resolve(root, dir string) error {
 	return nil
 }
 
-// exports says in which file the Go command keeps a compiled package's types,
-// by import path.
-type exports map[string]string
+// exportFiles maps import paths to the files that hold their export data.
+type exportFiles map[string]string
 
-// compile has the Go command compile packages and all that they import.
-func compile(root string, packages ...string) (exports, error) {
+// compile runs the go command to compile packages and their dependencies.
+func compile(root string, packages ...string) (exportFiles, error) {
 	args := []string{"list", "-export", "-deps", "-f", "{{if .Export}}{{.ImportPath}} {{.Export}}{{end}}"}
 	cmd := exec.Command("go", append(args, packages...)...)
 	cmd.Dir = root
@@ -196,16 +194,16 @@ func compile(root string, packages ...string) (exports, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lint: compile %v: %w\n%s", packages, err, &stderr)
 	}
-	found := exports{}
+	files := exportFiles{}
 	for line := range strings.Lines(string(out)) {
 		if p, file, ok := strings.Cut(strings.TrimSpace(line), " "); ok {
-			found[p] = file
+			files[p] = file
 		}
 	}
-	return found, nil
+	return files, nil
 }
 
-func (e exports) importer(fset *token.FileSet) types.Importer {
+func (e exportFiles) importer(fset *token.FileSet) types.Importer {
 	return importer.ForCompiler(fset, "gc", func(p string) (io.ReadCloser, error) {
 		file, ok := e[p]
 		if !ok {

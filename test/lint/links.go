@@ -15,24 +15,24 @@ var (
 	notInAnchor  = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// checkLinks finds links in Markdown pages whose file or heading does not exist.
-func checkLinks(t *tree, found report) {
+// checkLinks reports Markdown links to files or headings that do not exist.
+func checkLinks(t *sourceTree, report reportFunc) {
 	for p, text := range t.texts {
 		if !strings.HasSuffix(p, ".md") {
 			continue
 		}
 		for n, line := range strings.Split(string(text), "\n") {
 			for _, m := range markdownLink.FindAllStringSubmatch(line, -1) {
-				if why := t.deadLink(p, m[1]); why != "" {
-					found(fmt.Sprintf("%s:%d", p, n+1), "the link %s leads nowhere: %s", m[1], why)
+				if problem := t.linkProblem(p, m[1]); problem != "" {
+					report(fmt.Sprintf("%s:%d", p, n+1), "the link %s leads nowhere: %s", m[1], problem)
 				}
 			}
 		}
 	}
 }
 
-// deadLink says what is wrong with a link in page; it returns "" for a good link and for a URL.
-func (t *tree) deadLink(page, link string) string {
+// linkProblem describes what is wrong with a link in page. It returns "" for a valid link and for a URL.
+func (t *sourceTree) linkProblem(page, link string) string {
 	if strings.Contains(link, ":") {
 		return ""
 	}
@@ -50,20 +50,20 @@ func (t *tree) deadLink(page, link string) string {
 	return ""
 }
 
-// anchors lists what a link to a Markdown page can name after its #, as GitHub makes it from
-// headings.
-func anchors(text string) (all []string) {
+// anchors returns the valid link fragments of a Markdown page: its explicit IDs and those that GitHub derives from
+// its headings.
+func anchors(text string) (ids []string) {
 	for _, m := range namedAnchor.FindAllStringSubmatch(text, -1) {
-		all = append(all, m[1])
+		ids = append(ids, m[1])
 	}
-	times := map[string]int{}
+	seen := map[string]int{}
 	for _, m := range heading.FindAllStringSubmatch(text, -1) {
 		title := markdownLink.ReplaceAllString(m[1], "")
 		a := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-")
-		if times[a]++; times[a] > 1 {
-			a = fmt.Sprintf("%s-%d", a, times[a]-1)
+		if seen[a]++; seen[a] > 1 {
+			a = fmt.Sprintf("%s-%d", a, seen[a]-1)
 		}
-		all = append(all, a)
+		ids = append(ids, a)
 	}
-	return all
+	return ids
 }

@@ -10,30 +10,31 @@ import (
 	"testing/fstest"
 )
 
-// root is where the module begins, seen from this package.
+// root is the module root, relative to this package.
 const root = "../.."
 
-func TestTreeObeysEveryRule(t *testing.T) {
+func TestRules_SourceTree_HasNoViolations(t *testing.T) {
 	if _, err := os.Stat(root + "/go.mod"); err != nil {
 		t.Fatalf("the module's root is not where it should be: %v", err)
 	}
-	tree, err := load(os.DirFS(root))
+	tree, err := loadTree(os.DirFS(root))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := tree.resolve(root, leaseDir); err != nil {
+	if err := tree.resolveImports(root, leaseDir); err != nil {
 		t.Fatal(err)
 	}
 	if len(tree.goFiles) < 10 {
 		t.Fatalf("only %d Go files were found: the lint looks in the wrong place", len(tree.goFiles))
 	}
-	for _, f := range run(tree) {
+	for _, f := range runRules(tree) {
 		t.Error(f)
 	}
 }
 
-// sample is a tree of one or more files: "path: source", split at "---".
-func sample(t *testing.T, text string) *tree {
+// sampleTree builds a tree from text. Files are separated by "---", and each consists of a line with its path
+// followed by its source.
+func sampleTree(t *testing.T, text string) *sourceTree {
 	t.Helper()
 	files := fstest.MapFS{}
 	for part := range strings.SplitSeq(text, "---\n") {
@@ -43,11 +44,11 @@ func sample(t *testing.T, text string) *tree {
 		}
 		files[p] = &fstest.MapFile{Data: []byte(src + "\n")}
 	}
-	tree, err := load(files)
+	tree, err := loadTree(files)
 	if err != nil {
 		t.Fatal(err)
 	}
-	std, err := compiledForSamples()
+	std, err := sampleExports()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,17 +56,16 @@ func sample(t *testing.T, text string) *tree {
 	return tree
 }
 
-// compiledForSamples knows what the samples of package lease import where a rule
-// needs their types.
-var compiledForSamples = sync.OnceValues(func() (exports, error) {
+// sampleExports returns export data for the packages that the type-checked samples of package lease import.
+var sampleExports = sync.OnceValues(func() (exportFiles, error) {
 	return compile(root, "maps", "slices", "time")
 })
 
-// caught gives the names of the rules that a sample violates, without repeats.
-func caught(t *testing.T, text string) []string {
+// violatedRules returns the distinct names of the rules that a sample violates.
+func violatedRules(t *testing.T, text string) []string {
 	t.Helper()
 	var names []string
-	for _, f := range run(sample(t, text)) {
+	for _, f := range runRules(sampleTree(t, text)) {
 		if !slices.Contains(names, f.rule) {
 			names = append(names, f.rule)
 		}
@@ -73,7 +73,7 @@ func caught(t *testing.T, text string) []string {
 	return names
 }
 
-func TestEachRuleCatchesItsViolation(t *testing.T) {
+func TestRules_Violation_IsReported(t *testing.T) {
 	for _, r := range rules() {
 		sources := violations[r.name]
 		if len(sources) == 0 {
@@ -81,7 +81,7 @@ func TestEachRuleCatchesItsViolation(t *testing.T) {
 		}
 		for i, src := range sources {
 			t.Run(fmt.Sprintf("%s/%d", r.name, i), func(t *testing.T) {
-				if got := caught(t, src); !slices.Contains(got, r.name) {
+				if got := violatedRules(t, src); !slices.Contains(got, r.name) {
 					t.Errorf("not caught (only %v):\n%s", got, src)
 				}
 			})
@@ -89,21 +89,21 @@ func TestEachRuleCatchesItsViolation(t *testing.T) {
 	}
 }
 
-func TestProperSourcePasses(t *testing.T) {
-	for i, src := range proper {
+func TestRules_ValidSource_Passes(t *testing.T) {
+	for i, src := range validSamples {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			for _, f := range run(sample(t, src)) {
+			for _, f := range runRules(sampleTree(t, src)) {
 				t.Errorf("%s\nin:\n%s", f, src)
 			}
 		})
 	}
 }
 
-func TestEveryFindingSaysWhereAndWhat(t *testing.T) {
+func TestFinding_HasPositionAndMessage(t *testing.T) {
 	for name, sources := range violations {
 		for _, src := range sources {
-			for _, f := range run(sample(t, src)) {
-				if f.at == "" || f.rule == "" || len(f.why) < 20 {
+			for _, f := range runRules(sampleTree(t, src)) {
+				if f.pos == "" || f.rule == "" || len(f.message) < 20 {
 					t.Errorf("%s: finding is no help: %v", name, f)
 				}
 			}
@@ -111,9 +111,9 @@ func TestEveryFindingSaysWhereAndWhat(t *testing.T) {
 	}
 }
 
-func TestAnotherModuleBelowIsNotRead(t *testing.T) {
+func TestLoadTree_SkipsNestedModules(t *testing.T) {
 	const text = "tools/go.mod\nmodule x\n---\ntools/util.go\npackage util\n"
-	if got := caught(t, text); len(got) != 0 {
+	if got := violatedRules(t, text); len(got) != 0 {
 		t.Errorf("rules were applied to another module: %v", got)
 	}
 }

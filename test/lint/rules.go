@@ -6,25 +6,25 @@ import (
 	"go/token"
 )
 
-// finding is one violation.
+// finding is a violation of a rule.
 type finding struct {
-	at   string // path:line
-	rule string
-	why  string // what is wrong and what to do instead
+	pos     string // path:line
+	rule    string
+	message string // what is wrong and what to do instead
 }
 
-func (f finding) String() string { return fmt.Sprintf("%s: %s: %s", f.at, f.rule, f.why) }
+func (f finding) String() string { return fmt.Sprintf("%s: %s: %s", f.pos, f.rule, f.message) }
 
-// report collects the findings of one rule.
-type report func(at, format string, args ...any)
+// reportFunc records a finding of the current rule.
+type reportFunc func(at, format string, args ...any)
 
 // rule checks a whole tree.
 type rule struct {
 	name  string
-	check func(*tree, report)
+	check func(*sourceTree, reportFunc)
 }
 
-// rules are all that there are; a test demands a violation for each.
+// rules returns all rules. A test requires a sample violation for each.
 func rules() []rule {
 	return []rule{
 		{"parse", checkParse},
@@ -37,35 +37,35 @@ func rules() []rule {
 		{"sleeping-test", checkSleepingTests},
 		{"documented-test", checkDocumentedTests},
 		{"dead-link", checkLinks},
-		{"package-name", checkNames},
+		{"package-name", checkVagueNames},
 		{"library", checkLibraries},
-		{"whole-node", checkWholeNode},
+		{"whole-node", checkNodeBackReferences},
 		{"machine-path", checkMachinePaths},
 	}
 }
 
-// run applies every rule to the tree.
-func run(t *tree) []finding {
-	var all []finding
+// runRules applies every rule to the tree.
+func runRules(t *sourceTree) []finding {
+	var findings []finding
 	for _, r := range rules() {
 		r.check(t, func(at, format string, args ...any) {
-			all = append(all, finding{at: at, rule: r.name, why: fmt.Sprintf(format, args...)})
+			findings = append(findings, finding{pos: at, rule: r.name, message: fmt.Sprintf(format, args...)})
 		})
 	}
-	return all
+	return findings
 }
 
-func checkParse(t *tree, found report) {
+func checkParse(t *sourceTree, report reportFunc) {
 	for _, f := range t.goFiles {
 		if f.err != nil {
-			found(f.path, "does not parse: %v", f.err)
+			report(f.path, "does not parse: %v", f.err)
 		}
 	}
 }
 
-// at gives the place of a node for a finding.
-func (f *goFile) at(n ast.Node) string { return f.atPos(n.Pos()) }
+// position returns the location of n as path:line.
+func (f *goFile) position(n ast.Node) string { return f.formatPos(n.Pos()) }
 
-func (f *goFile) atPos(p token.Pos) string {
+func (f *goFile) formatPos(p token.Pos) string {
 	return fmt.Sprintf("%s:%d", f.path, f.fset.Position(p).Line)
 }

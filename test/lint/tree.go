@@ -13,39 +13,39 @@ import (
 	"strings"
 )
 
-// maxText is the largest file read as text; what is larger is data.
-const maxText = 1 << 20
+// maxTextSize is the size of the largest file that is read as text. Larger files are treated as data.
+const maxTextSize = 1 << 20
 
-// modulePath is what the project's own import paths begin with.
+// modulePath is the prefix of the project's own import paths.
 const modulePath = "github.com/sidelock/sidelock"
 
-// goFile is one parsed Go source.
+// goFile is a parsed Go source file.
 type goFile struct {
-	path string // slash-separated, from the module's root
-	dir  string // of path; "." is the root package
-	test bool   // its name ends in _test.go
-	src  []byte
-	fset *token.FileSet
-	ast  *ast.File         // nil if err
-	imps map[string]string // local name → import path
-	err  error
+	path    string // slash-separated, relative to the module root
+	dir     string // directory of path; "." for the root package
+	isTest  bool   // the name ends in _test.go
+	src     []byte
+	fset    *token.FileSet
+	ast     *ast.File         // an empty placeholder if err is set
+	imports map[string]string // local name → import path
+	err     error
 }
 
-// tree is the source of the project.
-type tree struct {
+// sourceTree holds the project's source files.
+type sourceTree struct {
 	fset     *token.FileSet
 	goFiles  []*goFile
 	texts    map[string][]byte   // every text file, Go or not
 	tests    map[string]testFile // every test file, including those of other modules
-	paths    map[string]bool     // every file and directory, those of other modules too
-	importer types.Importer      // for rules that need types; nil: imports are not resolved
-	typed    []*typedPackage     // of leasePackages
+	paths    map[string]bool     // every file and directory, including those of other modules
+	importer types.Importer      // for rules that need types; if nil, imports are not resolved
+	typed    []*typedPackage     // cached result of leasePackages
 }
 
-// load reads the tree below the root of fsys. Other modules, test data and the
-// version control's own files are no part of it.
-func load(fsys fs.FS) (*tree, error) {
-	t := &tree{fset: token.NewFileSet(), texts: map[string][]byte{}, tests: map[string]testFile{},
+// loadTree reads the source tree from fsys. It skips .git, records only the paths and tests of nested modules, and
+// does not parse Go files in testdata.
+func loadTree(fsys fs.FS) (*sourceTree, error) {
+	t := &sourceTree{fset: token.NewFileSet(), texts: map[string][]byte{}, tests: map[string]testFile{},
 		paths: map[string]bool{}}
 	err := fs.WalkDir(fsys, ".", func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -64,10 +64,10 @@ func load(fsys fs.FS) (*tree, error) {
 			}
 			return nil
 		}
-		if p == ".git" { // a file in a linked work tree, with the path of the repository
+		if p == ".git" { // in a linked worktree, a file containing the repository's path
 			return nil
 		}
-		return t.add(fsys, p, d)
+		return t.addFile(fsys, p, d)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("lint: read the tree: %w", err)
@@ -75,8 +75,8 @@ func load(fsys fs.FS) (*tree, error) {
 	return t, nil
 }
 
-// addTests finds the tests of another module.
-func (t *tree) addTests(fsys fs.FS, root string) error {
+// addTests records the paths and tests of a nested module.
+func (t *sourceTree) addTests(fsys fs.FS, root string) error {
 	return fs.WalkDir(fsys, root, func(p string, _ fs.DirEntry, err error) error {
 		t.paths[p] = true
 		if err == nil && strings.HasSuffix(p, "_test.go") {
@@ -93,12 +93,12 @@ func hasGoMod(fsys fs.FS, dir string) bool {
 	return err == nil
 }
 
-func (t *tree) add(fsys fs.FS, p string, d fs.DirEntry) error {
+func (t *sourceTree) addFile(fsys fs.FS, p string, d fs.DirEntry) error {
 	info, err := d.Info()
 	if err != nil {
 		return err
 	}
-	if !info.Mode().IsRegular() || info.Size() > maxText {
+	if !info.Mode().IsRegular() || info.Size() > maxTextSize {
 		return nil
 	}
 	src, err := fs.ReadFile(fsys, p)
@@ -113,21 +113,21 @@ func (t *tree) add(fsys fs.FS, p string, d fs.DirEntry) error {
 		t.tests[p] = parseTestFile(src)
 	}
 	if strings.HasSuffix(p, ".go") && !strings.Contains("/"+p, "/testdata/") {
-		t.goFiles = append(t.goFiles, parse(t.fset, p, src))
+		t.goFiles = append(t.goFiles, parseGoFile(t.fset, p, src))
 	}
 	return nil
 }
 
-func parse(fset *token.FileSet, p string, src []byte) *goFile {
-	f := &goFile{path: p, dir: path.Dir(p), test: strings.HasSuffix(p, "_test.go"), src: src, fset: fset,
-		imps: map[string]string{}}
+func parseGoFile(fset *token.FileSet, p string, src []byte) *goFile {
+	f := &goFile{path: p, dir: path.Dir(p), isTest: strings.HasSuffix(p, "_test.go"), src: src, fset: fset,
+		imports: map[string]string{}}
 	f.ast, f.err = parser.ParseFile(fset, p, src, parser.ParseComments|parser.SkipObjectResolution)
 	if f.err != nil {
 		f.ast = &ast.File{Name: ast.NewIdent("broken")}
 		return f
 	}
 	for _, spec := range f.ast.Imports {
-		f.imps[localName(spec)] = importPath(spec)
+		f.imports[localName(spec)] = importPath(spec)
 	}
 	return f
 }
@@ -140,8 +140,8 @@ func importPath(spec *ast.ImportSpec) string {
 	return p
 }
 
-// localName is the name by which a file refers to an import: the given one, or
-// the last part of the path that is not a version.
+// localName returns the name by which a file refers to an import: the explicit name, or else the last path element
+// that is not a version.
 func localName(spec *ast.ImportSpec) string {
 	if spec.Name != nil {
 		return spec.Name.Name
@@ -155,15 +155,15 @@ func localName(spec *ast.ImportSpec) string {
 	return base
 }
 
-// in says whether the file belongs to dir or one below it.
-func (f *goFile) in(dir string) bool {
+// inDir reports whether the file is in dir or one of its subdirectories.
+func (f *goFile) inDir(dir string) bool {
 	return f.dir == dir || strings.HasPrefix(f.dir, dir+"/")
 }
 
-// shipped visits the Go files that are part of the program, not of its tests.
-func (t *tree) shipped(visit func(*goFile)) {
+// forEachNonTestFile calls visit for every Go file that is not a test.
+func (t *sourceTree) forEachNonTestFile(visit func(*goFile)) {
 	for _, f := range t.goFiles {
-		if !f.test {
+		if !f.isTest {
 			visit(f)
 		}
 	}
@@ -179,6 +179,6 @@ func (f *goFile) pkgSelector(n ast.Node) (imported, name string, ok bool) {
 	if !ok {
 		return "", "", false
 	}
-	imported, ok = f.imps[x.Name]
+	imported, ok = f.imports[x.Name]
 	return imported, sel.Sel.Name, ok
 }

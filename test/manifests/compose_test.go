@@ -10,10 +10,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const theCompose = "../../deploy/compose.yaml"
+const composePath = "../../deploy/compose.yaml"
 
-// composition is compose.yaml, as far as it is looked at here: the rest is tried in containers.
-type composition struct {
+// composeFile holds the parts of compose.yaml that are checked here. The rest is tested in containers.
+type composeFile struct {
 	Services map[string]struct {
 		Environment     map[string]string
 		NetworkMode     string         `json:"network_mode"`
@@ -26,30 +26,30 @@ type composition struct {
 	}
 }
 
-// composeFindings are what is wrong with it.
-func composeFindings(t *testing.T, text string, f facts) (found []string) {
+// checkCompose returns the problems in a Compose file.
+func checkCompose(t *testing.T, text string, f serverFacts) (violations []string) {
 	t.Helper()
-	var c composition
+	var c composeFile
 	if err := yaml.Unmarshal([]byte(text), &c); err != nil {
 		t.Fatal(err)
 	}
-	wrong := func(format string, args ...any) { found = append(found, fmt.Sprintf(format, args...)) }
+	errorf := func(format string, args ...any) { violations = append(violations, fmt.Sprintf(format, args...)) }
 	sidecars, data := 0, map[string]bool{}
 	for name, s := range c.Services {
 		for _, p := range s.Ports {
 			if !strings.HasPrefix(p, "127.0.0.1:") {
-				wrong("%s: the port %s is open to others than this machine", name, p)
+				errorf("%s: the port %s is open to others than this machine", name, p)
 			}
 		}
 		if app, is := strings.CutPrefix(name, "app-"); is {
 			if sidecar := "sidecar-" + app; s.NetworkMode != "service:pod-"+app || s.DependsOn[sidecar] == nil {
-				wrong("%s is not on the loopback of %s, or does not wait for it", name, sidecar)
+				errorf("%s is not on the loopback of %s, or does not wait for it", name, sidecar)
 			}
 		}
 		if secret := slices.ContainsFunc(s.Volumes,
 			func(v string) bool { return strings.HasPrefix(v, "secret:") }); secret == (name != "secret" &&
 			!strings.HasPrefix(name, "sidecar-")) {
-			wrong("%s: it has the secret: %v", name, secret)
+			errorf("%s: it has the secret: %v", name, secret)
 		}
 		if !strings.HasPrefix(name, "sidecar-") {
 			continue
@@ -57,23 +57,23 @@ func composeFindings(t *testing.T, text string, f facts) (found []string) {
 		sidecars++
 		pod := "pod-" + strings.TrimPrefix(name, "sidecar-")
 		if s.NetworkMode != "service:"+pod {
-			wrong("%s takes its application's network away when it ends", name)
+			errorf("%s takes its application's network away when it ends", name)
 		}
 		if stop, err := time.ParseDuration(s.StopGracePeriod); err != nil || stop < f.drain+f.close {
-			wrong("%s: stop_grace_period is less than %s", name, f.drain+f.close)
+			errorf("%s: stop_grace_period is less than %s", name, f.drain+f.close)
 		}
 		if !s.ReadOnly || !slices.Equal(s.CapDrop, []string{"ALL"}) ||
 			!slices.Equal(s.SecurityOpt, []string{"no-new-privileges:true"}) || len(s.Ports) > 0 {
-			wrong("%s has more than it needs", name)
+			errorf("%s has more than it needs", name)
 		}
 		for variable := range s.Environment {
-			if !f.flags[flagOf(variable)] {
-				wrong("%s: %s is no setting of serve", name, variable)
+			if !f.flags[flagForEnv(variable)] {
+				errorf("%s: %s is no setting of serve", name, variable)
 			}
 		}
 		if !strings.Contains(s.Environment["SIDELOCK_JOIN"], pod+":5626") ||
 			!slices.Contains(s.Volumes, "secret:/secret:ro") {
-			wrong("%s: the others do not find it, or it may write the secret", name)
+			errorf("%s: the others do not find it, or it may write the secret", name)
 		}
 		for _, v := range s.Volumes {
 			if volume, at, _ := strings.Cut(v, ":"); at == "/data" {
@@ -83,19 +83,19 @@ func composeFindings(t *testing.T, text string, f facts) (found []string) {
 	}
 	if size := c.Services["sidecar-1"].Environment["SIDELOCK_CLUSTER_SIZE"]; size != fmt.Sprint(sidecars) ||
 		len(data) != sidecars {
-		wrong("%d sidecars with %d volumes, and --cluster-size %s", sidecars, len(data), size)
+		errorf("%d sidecars with %d volumes, and --cluster-size %s", sidecars, len(data), size)
 	}
-	return found
+	return violations
 }
 
-func TestScale_Sidecar_HasOnlySettingsOfServe(t *testing.T) {
-	var c composition
-	if err := yaml.Unmarshal([]byte(read(t, "../../deploy/compose/scale.yaml")), &c); err != nil {
+func TestComposeScale_Environment_MatchesServeFlags(t *testing.T) {
+	var c composeFile
+	if err := yaml.Unmarshal([]byte(readFile(t, "../../deploy/compose/scale.yaml")), &c); err != nil {
 		t.Fatal(err)
 	}
-	settings, f := c.Services["sidelock"].Environment, theFacts(t)
+	settings, f := c.Services["sidelock"].Environment, loadServerFacts(t)
 	for variable := range settings {
-		if !f.flags[flagOf(variable)] {
+		if !f.flags[flagForEnv(variable)] {
 			t.Errorf("%s is no setting of serve", variable)
 		}
 	}
@@ -104,9 +104,9 @@ func TestScale_Sidecar_HasOnlySettingsOfServe(t *testing.T) {
 	}
 }
 
-func TestComposeFitsTheProgram(t *testing.T) {
-	text, f := read(t, theCompose), theFacts(t)
-	for _, found := range composeFindings(t, text, f) {
+func TestCompose_MatchesServer(t *testing.T) {
+	text, f := readFile(t, composePath), loadServerFacts(t)
+	for _, found := range checkCompose(t, text, f) {
 		t.Error(found)
 	}
 	for _, s := range []struct{ old, new string }{
@@ -123,7 +123,7 @@ func TestComposeFitsTheProgram(t *testing.T) {
 		{"SIDELOCK_PEER_ADDR", "SIDELOCK_PEER"},
 		{`SIDELOCK_CLUSTER_SIZE: "3"`, `SIDELOCK_CLUSTER_SIZE: "2"`},
 	} {
-		if !strings.Contains(text, s.old) || len(composeFindings(t, strings.Replace(text, s.old, s.new, 1), f)) == 0 {
+		if !strings.Contains(text, s.old) || len(checkCompose(t, strings.Replace(text, s.old, s.new, 1), f)) == 0 {
 			t.Errorf("%q instead of %q is not noticed", s.new, s.old)
 		}
 	}

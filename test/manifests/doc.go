@@ -1,10 +1,9 @@
-// Package manifests holds the files of deploy/ against the program that they start and the systems that
-// they are for.
+// Package manifests validates the files in deploy/ against the sidelock binary and the platforms that they target.
 //
-// Each variant of deploy/kubernetes is built by kustomize, read as strictly as an API server reads
-// it, and held against the rules of rules.go; a test sees each rule fail once. Then the pods, the
-// unit and the Nomad job are started as far as that goes without their systems: the real program
-// with their arguments and variables, on loopback addresses and temporary directories.
+// Each variant in deploy/kubernetes is built with kustomize, decoded as strictly as an API server would decode it,
+// and checked against the rules in rules.go. A test verifies that every rule can fail. The pods, the systemd unit and
+// the Nomad job are then run as realistically as is possible without their platforms: the real binary is started with
+// their arguments and environment, on loopback addresses and in temporary directories.
 //
-// It is a module of its own, so that the program does not depend on the API of Kubernetes.
+// It is a separate module so that sidelock does not depend on the Kubernetes API.
 package manifests

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// TestElector_PodsOfManifest_AgreeOnLeader runs the leader-elector container of each pod, with the
-// command and the arguments of the manifest.
-func TestElector_PodsOfManifest_AgreeOnLeader(t *testing.T) {
+// TestElector_ManifestPods_AgreeOnLeader runs the leader-elector container of each pod with the command and arguments
+// from the manifest.
+func TestElector_ManifestPods_AgreeOnLeader(t *testing.T) {
 	t.Parallel()
-	w := variantOf(t, "elector").workloads()[0]
+	w := buildVariant(t, "elector").workloads()[0]
 	var args string
 	for _, c := range w.pod.Spec.Containers {
 		if c.Name == "leader-elector" {
@@ -22,27 +22,27 @@ func TestElector_PodsOfManifest_AgreeOnLeader(t *testing.T) {
 	var last *process
 	for i, p := range newCluster(t).start(w) {
 		p.awaitStarted()
-		addr := freeAddress(t) // the pods have port 4040 each, and share one machine here
+		addr := freeAddress(t) // the pods share one host here, so they cannot all use port 4040
 		own := fmt.Sprint(strings.Replace(args, "0.0.0.0:4040", addr, 1), " --id=web-", i)
-		last = launch(t, strings.Fields(own), []string{"SIDELOCK_SERVER=http://" + p.api()})
+		last = startProcess(t, strings.Fields(own), []string{"SIDELOCK_SERVER=http://" + p.api()})
 		addresses = append(addresses, addr)
 	}
 	last.until("all name the same leader", func() bool {
-		answers := map[string]bool{}
+		responses := map[string]bool{}
 		for _, addr := range addresses {
-			answers[body(addr)] = true
+			responses[getBody(addr)] = true
 		}
-		return len(answers) == 1 && !answers[""] && !answers[`{"name":""}`]
+		return len(responses) == 1 && !responses[""] && !responses[`{"name":""}`]
 	})
 }
 
-// body is the body of an answer; "" if nobody answers.
-func body(addr string) string {
-	answer, err := asker.Get("http://" + addr)
+// getBody returns the response body of a GET request to addr, or "" if the request fails.
+func getBody(addr string) string {
+	resp, err := httpClient.Get("http://" + addr)
 	if err != nil {
 		return ""
 	}
-	defer answer.Body.Close()
-	text, _ := io.ReadAll(answer.Body) // a part of it is another answer
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(resp.Body) // a truncated body just counts as a different response
 	return string(text)
 }

@@ -8,28 +8,28 @@ import (
 	"testing"
 )
 
-// kubernetes are the files, seen from this package.
-const kubernetes = "../../deploy/kubernetes"
+// kubernetesDir is the directory of the Kubernetes manifests, relative to this package.
+const kubernetesDir = "../../deploy/kubernetes"
 
-// aSecret is one as its command makes it.
-const aSecret = "pVqYl5T0gk0nD1dM3m0hT2lS5q6uQm7y0cG8aWb9xEo=\n"
+// testSecret is a peer secret in the format of a generated one.
+const testSecret = "pVqYl5T0gk0nD1dM3m0hT2lS5q6uQm7y0cG8aWb9xEo=\n"
 
-// variants are all that can be built, and those that a commented line in them turns on.
+// variants lists every buildable variant, including those that are enabled by uncommenting a line.
 var variants = []string{"statefulset", "deployment", "cronjob", "monitored", "elector", "autoscaler"}
 
-// extra are files that are not in the tree: a secret, and a variant with the component that is off
-// by default.
-func extra() map[string]string {
+// extraFiles returns the files that are not in the repository: a secret, and a variant that enables the optional
+// monitoring component.
+func extraFiles() map[string]string {
 	return map[string]string{
-		"base/peer.secret": aSecret,
+		"base/peer.secret": testSecret,
 		"monitored/kustomization.yaml": "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n" +
 			"resources: [../statefulset]\ncomponents: [../monitoring]\n",
 	}
 }
 
-func variantOf(t *testing.T, name string) *manifest {
+func buildVariant(t *testing.T, name string) *manifest {
 	t.Helper()
-	m, err := build(os.DirFS(kubernetes), name, extra())
+	m, err := buildManifest(os.DirFS(kubernetesDir), name, extraFiles())
 	if err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
@@ -39,115 +39,115 @@ func variantOf(t *testing.T, name string) *manifest {
 	return m
 }
 
-// violations are the findings of all rules, as "rule: finding".
-func violations(m *manifest, f facts) (all []string) {
+// checkAllRules returns the violations of all rules, each formatted as "rule: message".
+func checkAllRules(m *manifest, f serverFacts) (all []string) {
 	for _, r := range rules() {
 		r.check(m, f, func(format string, args ...any) { all = append(all, r.name+": "+fmt.Sprintf(format, args...)) })
 	}
 	return all
 }
 
-func TestVariantsObeyEveryRule(t *testing.T) {
+func TestVariants_PassAllRules(t *testing.T) {
 	for _, name := range variants {
-		for _, v := range violations(variantOf(t, name), theFacts(t)) {
+		for _, v := range checkAllRules(buildVariant(t, name), loadServerFacts(t)) {
 			t.Errorf("%s: %s", name, v)
 		}
 	}
 }
 
-// slip is one change of one file.
-type slip struct{ rule, variant, file, old, new string }
+// mutation is a single text replacement in one file of a variant.
+type mutation struct{ rule, variant, file, old, new string }
 
 const (
-	thePod    = "sidecar/podtemplate.yaml"
-	theApp    = "application/application.yaml"
-	theSet    = "statefulset/statefulset.yaml"
-	theDeploy = "deployment/deployment.yaml"
-	thePolicy = "base/networkpolicy.yaml"
+	podTemplateFile   = "sidecar/podtemplate.yaml"
+	applicationFile   = "application/application.yaml"
+	statefulSetFile   = "statefulset/statefulset.yaml"
+	deploymentFile    = "deployment/deployment.yaml"
+	networkPolicyFile = "base/networkpolicy.yaml"
 )
 
-var slips = []slip{
-	{"native-sidecar", "statefulset", thePod, "restartPolicy: Always", ""},
-	{"flags", "statefulset", thePod, "SIDELOCK_JOIN", "SIDELOCK_JOINS"},
-	{"flags", "statefulset", thePod, "args: [serve]", "args: [serve, --ephemeral]"},
-	{"probes", "statefulset", thePod, "value: :5627", "value: :5628"},
-	{"probes", "cronjob", thePod, "path: /livez", "path: /readyz"},
-	{"probes", "statefulset", thePod, `path: "/readyz?settled=1"`, "path: /readyz"},
+var mutations = []mutation{
+	{"native-sidecar", "statefulset", podTemplateFile, "restartPolicy: Always", ""},
+	{"flags", "statefulset", podTemplateFile, "SIDELOCK_JOIN", "SIDELOCK_JOINS"},
+	{"flags", "statefulset", podTemplateFile, "args: [serve]", "args: [serve, --ephemeral]"},
+	{"probes", "statefulset", podTemplateFile, "value: :5627", "value: :5628"},
+	{"probes", "cronjob", podTemplateFile, "path: /livez", "path: /readyz"},
+	{"probes", "statefulset", podTemplateFile, `path: "/readyz?settled=1"`, "path: /readyz"},
 	{"grace", "statefulset", "sidecar/pod.yaml", "terminationGracePeriodSeconds: 60", "terminationGracePeriodSeconds: 50"},
-	{"grace", "deployment", thePod, "value: 5s", "value: 25s"},
+	{"grace", "deployment", podTemplateFile, "value: 5s", "value: 25s"},
 	{"images", "statefulset", "sidecar/kustomization.yaml", "newTag: 1.0.0", "newTag: latest"},
 	{"images", "cronjob", "cronjob/job.yaml", "image: nightly:1.0.0", "image: nightly"},
-	{"privileges", "deployment", thePod, "drop: [ALL]", "drop: [NET_RAW]"},
-	{"privileges", "deployment", thePod, "runAsUser: 65532", "runAsUser: 0"},
-	{"privileges", "statefulset", theApp, "readOnlyRootFilesystem: true", ""},
-	{"privileges", "statefulset", theApp, "runAsNonRoot: true", ""},
-	{"resources", "statefulset", thePod, "value: 180MiB", "value: 256MiB"},
-	{"resources", "statefulset", thePod, "memory: 256Mi", "cpu: 1"},
+	{"privileges", "deployment", podTemplateFile, "drop: [ALL]", "drop: [NET_RAW]"},
+	{"privileges", "deployment", podTemplateFile, "runAsUser: 65532", "runAsUser: 0"},
+	{"privileges", "statefulset", applicationFile, "readOnlyRootFilesystem: true", ""},
+	{"privileges", "statefulset", applicationFile, "runAsNonRoot: true", ""},
+	{"resources", "statefulset", podTemplateFile, "value: 180MiB", "value: 256MiB"},
+	{"resources", "statefulset", podTemplateFile, "memory: 256Mi", "cpu: 1"},
 	{"service-links", "cronjob", "sidecar/job.yaml", "enableServiceLinks: false", "enableServiceLinks: true"},
 	{"secret", "statefulset", "base/kustomization.yaml", "disableNameSuffixHash: true", "disableNameSuffixHash: false"},
-	{"secret", "statefulset", thePod, "defaultMode: 0440", "defaultMode: 0444"},
-	{"secret", "cronjob", thePod, "mountPath: /etc/sidelock/peer, readOnly: true", "mountPath: /etc/sidelock/peer, readOnly: true, subPath: x"},
-	{"secret", "statefulset", theApp, "image: web:", "volumeMounts: [{name: sidelock-peer, mountPath: /secret}]\n        image: web:"},
-	{"volumes", "deployment", thePod, "sizeLimit: 1Gi", ""},
-	{"volumes", "statefulset", theSet, "      name: sidelock-data", "      name: disk"},
+	{"secret", "statefulset", podTemplateFile, "defaultMode: 0440", "defaultMode: 0444"},
+	{"secret", "cronjob", podTemplateFile, "mountPath: /etc/sidelock/peer, readOnly: true", "mountPath: /etc/sidelock/peer, readOnly: true, subPath: x"},
+	{"secret", "statefulset", applicationFile, "image: web:", "volumeMounts: [{name: sidelock-peer, mountPath: /secret}]\n        image: web:"},
+	{"volumes", "deployment", podTemplateFile, "sizeLimit: 1Gi", ""},
+	{"volumes", "statefulset", statefulSetFile, "      name: sidelock-data", "      name: disk"},
 	{"volumes", "deployment", "deployment/ephemeral.yaml", `value: "true"`, `value: "false"`},
-	{"api-stays-inside", "statefulset", thePod, "containerPort: 5627}", "containerPort: 5627}\n      - {name: api, containerPort: 5625}"},
-	{"api-stays-inside", "deployment", thePod, "- name: SIDELOCK_LOG_FORMAT", "- {name: SIDELOCK_API_ADDR, value: \":5625\"}\n      - name: SIDELOCK_LOG_FORMAT"},
+	{"api-stays-inside", "statefulset", podTemplateFile, "containerPort: 5627}", "containerPort: 5627}\n      - {name: api, containerPort: 5625}"},
+	{"api-stays-inside", "deployment", podTemplateFile, "- name: SIDELOCK_LOG_FORMAT", "- {name: SIDELOCK_API_ADDR, value: \":5625\"}\n      - name: SIDELOCK_LOG_FORMAT"},
 	{"api-stays-inside", "statefulset", "base/service.yaml", "port: 5626", "port: 5625"},
 	{"service", "statefulset", "base/service.yaml", "publishNotReadyAddresses: true", ""},
 	{"service", "deployment", "base/service.yaml", "clusterIP: None", ""},
 	{"service", "deployment", "base/service.yaml", "targetPort: 5626", "targetPort: peer"},
-	{"service", "cronjob", thePod, "(SERVICE):5626", "(SERVICE):5627"},
-	{"service", "statefulset", thePod, "value: web-sidelock", "value: web"},
+	{"service", "cronjob", podTemplateFile, "(SERVICE):5626", "(SERVICE):5627"},
+	{"service", "statefulset", podTemplateFile, "value: web-sidelock", "value: web"},
 	{"mesh", "cronjob", "sidecar/job.yaml", `skip-outbound-ports: "5626"`, `skip-outbound-ports: "5627"`},
 	{"mesh", "statefulset", "sidecar/pod.yaml", `excludeInboundPorts: "5626,5627"`, `excludeInboundPorts: "5626"`},
-	{"policy", "statefulset", thePolicy, "port: 5626", "port: 5625"},
-	{"policy", "statefulset", thePolicy, "    - podSelector:\n        matchLabels:\n          sidelock-group: web # includes the sidecars of jobs", "    - namespaceSelector: {}"},
-	{"policy", "statefulset", thePolicy, "matchLabels:\n          kubernetes.io/metadata.name: monitoring", "matchLabels: {} "},
-	{"policy", "statefulset", thePolicy, "namespaceSelector:\n        matchLabels:\n          kubernetes.io/metadata.name: monitoring", "ipBlock: {cidr: 0.0.0.0/0} "},
+	{"policy", "statefulset", networkPolicyFile, "port: 5626", "port: 5625"},
+	{"policy", "statefulset", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-group: web # includes the sidecars of jobs", "    - namespaceSelector: {}"},
+	{"policy", "statefulset", networkPolicyFile, "matchLabels:\n          kubernetes.io/metadata.name: monitoring", "matchLabels: {} "},
+	{"policy", "statefulset", networkPolicyFile, "namespaceSelector:\n        matchLabels:\n          kubernetes.io/metadata.name: monitoring", "ipBlock: {cidr: 0.0.0.0/0} "},
 	{"budget", "deployment", "base/pdb.yaml", "maxUnavailable: 1", "maxUnavailable: 2"},
 	{"budget", "statefulset", "base/pdb.yaml", "sidelock-group: web", "sidelock-group: other"},
-	{"selectors", "statefulset", theSet, "name: web\n  volumeClaim", "name: other\n  volumeClaim"},
+	{"selectors", "statefulset", statefulSetFile, "name: web\n  volumeClaim", "name: other\n  volumeClaim"},
 	{"selectors", "monitored", "monitoring/podmonitor.yaml", "sidelock-group: web", "sidelock-group: other"},
 	{"selectors", "deployment", "base/service.yaml", "sidelock-member: auto", "sidelock-member: never"},
-	{"spread", "statefulset", thePod, "kubernetes.io/hostname", "kubernetes.io/os"},
-	{"spread", "deployment", thePod, "matchLabelKeys: [pod-template-hash]", ""},
-	{"first-start", "statefulset", theSet, "replicas: 3", "replicas: 2"},
-	{"first-start", "deployment", theDeploy, "replicas: 3", "replicas: 6"},
+	{"spread", "statefulset", podTemplateFile, "kubernetes.io/hostname", "kubernetes.io/os"},
+	{"spread", "deployment", podTemplateFile, "matchLabelKeys: [pod-template-hash]", ""},
+	{"first-start", "statefulset", statefulSetFile, "replicas: 3", "replicas: 2"},
+	{"first-start", "deployment", deploymentFile, "replicas: 3", "replicas: 6"},
 	{"first-start", "autoscaler", "autoscaler/autoscaler.yaml", "minReplicas: 3", "minReplicas: 2"},
-	{"first-start", "statefulset", theSet, "podManagementPolicy: Parallel", "podManagementPolicy: OrderedReady"},
-	{"rollout", "statefulset", theSet, "whenScaled: Retain", "whenScaled: Delete"},
-	{"rollout", "statefulset", theSet, "maxUnavailable: 1", "maxUnavailable: 2"},
-	{"rollout", "deployment", theDeploy, "maxUnavailable: 0", "maxUnavailable: 1"},
+	{"first-start", "statefulset", statefulSetFile, "podManagementPolicy: Parallel", "podManagementPolicy: OrderedReady"},
+	{"rollout", "statefulset", statefulSetFile, "whenScaled: Retain", "whenScaled: Delete"},
+	{"rollout", "statefulset", statefulSetFile, "maxUnavailable: 1", "maxUnavailable: 2"},
+	{"rollout", "deployment", deploymentFile, "maxUnavailable: 0", "maxUnavailable: 1"},
 	{"agent", "cronjob", "cronjob/job.yaml", "value: never", "value: auto"},
-	{"cluster-name", "statefulset", thePod, "value: $(SERVICE)", "value: other"},
+	{"cluster-name", "statefulset", podTemplateFile, "value: $(SERVICE)", "value: other"},
 	{"monitor", "monitored", "monitoring/podmonitor.yaml", "port: ops", "port: peer"},
 }
 
-func TestEachRuleCatchesItsViolation(t *testing.T) {
+func TestRules_DetectViolations(t *testing.T) {
 	for _, r := range rules() {
-		if !slices.ContainsFunc(slips, func(s slip) bool { return s.rule == r.name }) {
+		if !slices.ContainsFunc(mutations, func(s mutation) bool { return s.rule == r.name }) {
 			t.Errorf("no violation is known for the rule %s: add one", r.name)
 		}
 	}
-	for _, s := range slips {
+	for _, s := range mutations {
 		m, err := s.build(t)
 		if err != nil {
 			t.Errorf("%s with %q: %v", s.file, s.new, err)
 			continue
 		}
-		found := violations(m, theFacts(t))
+		found := checkAllRules(m, loadServerFacts(t))
 		if !slices.ContainsFunc(found, func(v string) bool { return strings.HasPrefix(v, s.rule+": ") }) {
 			t.Errorf("%s with %q instead of %q is not caught by %s, only by %q", s.file, s.new, s.old, s.rule, found)
 		}
 	}
 }
 
-// build is the variant after the slip.
-func (s slip) build(t *testing.T) (*manifest, error) {
+// build builds the variant with the mutation applied.
+func (s mutation) build(t *testing.T) (*manifest, error) {
 	t.Helper()
-	files := extra()
-	text, err := os.ReadFile(kubernetes + "/" + s.file)
+	files := extraFiles()
+	text, err := os.ReadFile(kubernetesDir + "/" + s.file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,14 +155,14 @@ func (s slip) build(t *testing.T) (*manifest, error) {
 		t.Fatalf("%s has no %q any more", s.file, s.old)
 	}
 	files[s.file] = strings.Replace(string(text), s.old, s.new, 1)
-	return build(os.DirFS(kubernetes), s.variant, files)
+	return buildManifest(os.DirFS(kubernetesDir), s.variant, files)
 }
 
-func TestWhatAnAPIServerWouldNotKnowIsAFault(t *testing.T) {
-	for _, s := range []slip{
-		{"unknown field", "statefulset", theSet, "podManagementPolicy", "podManagement"},
-		{"other case", "statefulset", theSet, "serviceName", "servicename"},
-		{"wrong type", "deployment", theDeploy, "replicas: 3", "replicas: three"},
+func TestBuildManifest_InvalidSchema_Fails(t *testing.T) {
+	for _, s := range []mutation{
+		{"unknown field", "statefulset", statefulSetFile, "podManagementPolicy", "podManagement"},
+		{"other case", "statefulset", statefulSetFile, "serviceName", "servicename"},
+		{"wrong type", "deployment", deploymentFile, "replicas: 3", "replicas: three"},
 		{"unknown version", "cronjob", "cronjob/cronjob.yaml", "batch/v1", "batch/v2"},
 	} {
 		if _, err := s.build(t); err == nil {
@@ -171,10 +171,10 @@ func TestWhatAnAPIServerWouldNotKnowIsAFault(t *testing.T) {
 	}
 }
 
-// TestInitContainersOfTheApplicationMayComeAfterTheSidecar: listed as docs/kubernetes.md says, they
-// find it at work.
-func TestInitContainersOfTheApplicationMayComeAfterTheSidecar(t *testing.T) {
-	m, err := slip{"", "statefulset", theApp, "      containers:\n",
+// TestInitContainers_ListedAfterSidecar_KeepOrder checks that the application's init containers start after the
+// sidecar if they are listed as docs/kubernetes.md describes.
+func TestInitContainers_ListedAfterSidecar_KeepOrder(t *testing.T) {
+	m, err := mutation{"", "statefulset", applicationFile, "      containers:\n",
 		"      initContainers:\n      - name: sidelock\n      - {name: migrate, image: web}\n      containers:\n"}.build(t)
 	if err != nil {
 		t.Fatal(err)
@@ -188,10 +188,10 @@ func TestInitContainersOfTheApplicationMayComeAfterTheSidecar(t *testing.T) {
 	}
 }
 
-// staged builds an overlay for staging beside production, in one namespace.
-func staged(t *testing.T, more, resources string) *manifest {
+// buildStagingOverlay builds an overlay for a staging environment that shares a namespace with production.
+func buildStagingOverlay(t *testing.T, more, resources string) *manifest {
 	t.Helper()
-	m, err := build(os.DirFS(kubernetes), "staging", map[string]string{"base/peer.secret": aSecret,
+	m, err := buildManifest(os.DirFS(kubernetesDir), "staging", map[string]string{"base/peer.secret": testSecret,
 		"staging/kustomization.yaml": "namePrefix: staging-\n" + more + "resources: [" + resources + "]\n"})
 	if err != nil {
 		t.Fatal(resources, err)
@@ -199,9 +199,9 @@ func staged(t *testing.T, more, resources string) *manifest {
 	return m
 }
 
-func TestNamePrefix_EachVariant_IsGroupOfItsOwn(t *testing.T) {
+func TestNamePrefix_EachVariant_FormsSeparateCluster(t *testing.T) {
 	for _, resources := range []string{"../statefulset", "../deployment, ../cronjob"} {
-		m := staged(t, "", resources)
+		m := buildStagingOverlay(t, "", resources)
 		for _, w := range m.workloads() {
 			if join := w.setting("join"); join != "dns:"+m.services[0].Name+":5626" {
 				t.Errorf("%s joins %s, and the service is %s", w.name, join, m.services[0].Name)
@@ -213,27 +213,27 @@ func TestNamePrefix_EachVariant_IsGroupOfItsOwn(t *testing.T) {
 	}
 }
 
-// Kubernetes evicts no pod that two disruption budgets select.
-func TestOverlay_OfThePage_SelectsOwnPods(t *testing.T) {
+// Kubernetes does not evict a pod that is selected by two disruption budgets.
+func TestOverlay_FromDocs_SelectsOnlyOwnPods(t *testing.T) {
 	const labels = "labels: [{pairs: {sidelock-group: staging}, includeSelectors: true}]\n"
-	if !strings.Contains(read(t, pages[0]), labels) {
-		t.Errorf("%s has another overlay", pages[0])
+	if !strings.Contains(readFile(t, docPages[0]), labels) {
+		t.Errorf("%s has another overlay", docPages[0])
 	}
-	production := variantOf(t, "statefulset").workloads()[0].pod.Labels
-	m := staged(t, labels, "../statefulset")
+	production := buildVariant(t, "statefulset").workloads()[0].pod.Labels
+	m := buildStagingOverlay(t, labels, "../statefulset")
 	own := m.workloads()[0].pod.Labels
 	for _, r := range rules() {
 		if r.name == "budget" || r.name == "selectors" || r.name == "service" || r.name == "policy" || r.name == "spread" {
-			r.check(m, theFacts(t), t.Errorf)
+			r.check(m, loadServerFacts(t), t.Errorf)
 		}
 	}
-	if s := m.budgets[0].Spec.Selector; matches(s, production) || !matches(s, own) {
+	if s := m.budgets[0].Spec.Selector; selectorMatches(s, production) || !selectorMatches(s, own) {
 		t.Errorf("the disruption budget selects %v", s)
 	}
 }
 
-func TestApplication_ImageWithTag_KeepsIt(t *testing.T) {
-	m, err := slip{"", "deployment", theApp, "image: web:1.0.0", "image: web:2.3.4"}.build(t)
+func TestApplication_TaggedImage_KeepsTag(t *testing.T) {
+	m, err := mutation{"", "deployment", applicationFile, "image: web:1.0.0", "image: web:2.3.4"}.build(t)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -242,10 +242,10 @@ func TestApplication_ImageWithTag_KeepsIt(t *testing.T) {
 	}
 }
 
-func TestSidecar_ExistingDeployment_KeepsItsOwn(t *testing.T) {
+func TestSidecar_ExistingDeployment_PreservesPodSpec(t *testing.T) {
 	const shop = `{apiVersion: apps/v1, kind: Deployment, metadata: {name: shop}, spec: {selector: {matchLabels: {app: shop}}, template: {metadata: {labels: {app: shop}},
 		spec: {securityContext: {runAsUser: 0}, initContainers: [{name: migrate, image: shop}], containers: [{name: shop, image: shop}], volumes: [{name: data, emptyDir: {}}]}}}}`
-	m, err := build(os.DirFS(kubernetes), "shop", map[string]string{
+	m, err := buildManifest(os.DirFS(kubernetesDir), "shop", map[string]string{
 		"shop/kustomization.yaml": "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\nresources: [shop.yaml]\ncomponents: [../sidecar]\n",
 		"shop/shop.yaml":          shop,
 	})

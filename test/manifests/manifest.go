@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// manifest is what one variant comes to.
+// manifest holds the Kubernetes objects that kustomize produces for one variant.
 type manifest struct {
 	statefulSets []appsv1.StatefulSet
 	deployments  []appsv1.Deployment
@@ -35,14 +35,14 @@ type manifest struct {
 	monitors     []monitoringv1.PodMonitor
 }
 
-// kustomizing is held while kustomize runs, because kustomize has global variables.
-var kustomizing sync.Mutex
+// kustomizeMu serializes calls to kustomize, which uses global variables.
+var kustomizeMu sync.Mutex
 
-// build runs kustomize on the folder variant of src. The files in more are added to those of src,
-// or replace them.
-func build(src fs.FS, variant string, more map[string]string) (*manifest, error) {
-	kustomizing.Lock()
-	defer kustomizing.Unlock()
+// buildManifest runs kustomize on the directory variant of src. The files in overrides add to or replace those in
+// src.
+func buildManifest(src fs.FS, variant string, overrides map[string]string) (*manifest, error) {
+	kustomizeMu.Lock()
+	defer kustomizeMu.Unlock()
 	disk := filesys.MakeFsInMemory()
 	err := fs.WalkDir(src, ".", func(p string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -51,7 +51,7 @@ func build(src fs.FS, variant string, more map[string]string) (*manifest, error)
 		text, err := fs.ReadFile(src, p)
 		return errors.Join(err, disk.WriteFile(path.Join("/", p), text))
 	})
-	for p, text := range more {
+	for p, text := range overrides {
 		err = errors.Join(err, disk.WriteFile(path.Join("/", p), []byte(text)))
 	}
 	if err != nil {
@@ -74,38 +74,38 @@ func build(src fs.FS, variant string, more map[string]string) (*manifest, error)
 	return m, nil
 }
 
-// read adds one object. A kind that is not known here is a fault: nobody would look at it.
+// read decodes one object and adds it to m. An unknown kind is an error, because no rule would check it.
 func (m *manifest) read(text []byte) error {
-	var is metav1.TypeMeta
-	if err := yaml.Unmarshal(text, &is); err != nil {
+	var typeMeta metav1.TypeMeta
+	if err := yaml.Unmarshal(text, &typeMeta); err != nil {
 		return err
 	}
-	switch is.APIVersion + " " + is.Kind {
+	switch typeMeta.APIVersion + " " + typeMeta.Kind {
 	case "apps/v1 StatefulSet":
-		return add(&m.statefulSets, text)
+		return appendStrict(&m.statefulSets, text)
 	case "apps/v1 Deployment":
-		return add(&m.deployments, text)
+		return appendStrict(&m.deployments, text)
 	case "batch/v1 CronJob":
-		return add(&m.cronJobs, text)
+		return appendStrict(&m.cronJobs, text)
 	case "v1 Service":
-		return add(&m.services, text)
+		return appendStrict(&m.services, text)
 	case "v1 Secret":
-		return add(&m.secrets, text)
+		return appendStrict(&m.secrets, text)
 	case "networking.k8s.io/v1 NetworkPolicy":
-		return add(&m.policies, text)
+		return appendStrict(&m.policies, text)
 	case "policy/v1 PodDisruptionBudget":
-		return add(&m.budgets, text)
+		return appendStrict(&m.budgets, text)
 	case "autoscaling/v2 HorizontalPodAutoscaler":
-		return add(&m.autoscalers, text)
+		return appendStrict(&m.autoscalers, text)
 	case "monitoring.coreos.com/v1 PodMonitor":
-		return add(&m.monitors, text)
+		return appendStrict(&m.monitors, text)
 	}
-	return fmt.Errorf("%s %s is not known to this check", is.APIVersion, is.Kind)
+	return fmt.Errorf("%s %s is not known to this check", typeMeta.APIVersion, typeMeta.Kind)
 }
 
-// add reads an object as an API server does that is asked to be strict: no field that the type
-// lacks, none in another case, none twice.
-func add[T any](to *[]T, text []byte) error {
+// appendStrict decodes an object and appends it to *to. Like an API server with strict field validation, it rejects
+// unknown, duplicate and wrongly capitalized fields.
+func appendStrict[T any](to *[]T, text []byte) error {
 	raw, err := yaml.YAMLToJSONStrict(text)
 	if err != nil {
 		return err

@@ -9,19 +9,19 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// allocation is a copy of a Nomad group: what its job may refer to.
+// allocation holds the variables that a job can refer to in a Nomad allocation.
 type allocation map[string]cty.Value
 
-// block is an HCL block whose expressions have been evaluated.
-type block struct {
+// hclBlock is an HCL block whose expressions have been evaluated.
+type hclBlock struct {
 	labels []string
 	values map[string]cty.Value
-	blocks map[string][]*block
+	blocks map[string][]*hclBlock
 }
 
-// readJob parses a job and evaluates it in an allocation. Every expression has to be one that the
-// allocation can answer.
-func readJob(file string, in allocation) (*block, error) {
+// readJob parses a Nomad job and evaluates it. It fails if an expression refers to a variable that alloc does not
+// define.
+func readJob(file string, alloc allocation) (*hclBlock, error) {
 	f, diags := hclparse.NewParser().ParseHCLFile(file)
 	if diags.HasErrors() {
 		return nil, diags
@@ -30,49 +30,49 @@ func readJob(file string, in allocation) (*block, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s is not in HCL's own syntax", file)
 	}
-	return evaluate(body, nil, &hcl.EvalContext{Variables: in})
+	return evaluateBlock(body, nil, &hcl.EvalContext{Variables: alloc})
 }
 
-func evaluate(body *hclsyntax.Body, labels []string, in *hcl.EvalContext) (*block, error) {
-	b := &block{labels: labels, values: map[string]cty.Value{}, blocks: map[string][]*block{}}
+func evaluateBlock(body *hclsyntax.Body, labels []string, ctx *hcl.EvalContext) (*hclBlock, error) {
+	b := &hclBlock{labels: labels, values: map[string]cty.Value{}, blocks: map[string][]*hclBlock{}}
 	for name, a := range body.Attributes {
-		value, diags := a.Expr.Value(in)
+		value, diags := a.Expr.Value(ctx)
 		if diags.HasErrors() {
 			return nil, diags
 		}
 		b.values[name] = value
 	}
 	for _, inner := range body.Blocks {
-		one, err := evaluate(inner.Body, inner.Labels, in)
+		child, err := evaluateBlock(inner.Body, inner.Labels, ctx)
 		if err != nil {
 			return nil, err
 		}
-		b.blocks[inner.Type] = append(b.blocks[inner.Type], one)
+		b.blocks[inner.Type] = append(b.blocks[inner.Type], child)
 	}
 	return b, nil
 }
 
-// at is the block of a type with a label, or the first one where label is empty; an empty block if
-// there is none.
-func (b *block) at(kind, label string) *block {
-	for _, one := range b.blocks[kind] {
-		if label == "" || len(one.labels) > 0 && one.labels[0] == label {
-			return one
+// at returns the nested block with the given type and label, or the first of that type if label is empty. It returns
+// an empty block if there is no match.
+func (b *hclBlock) at(kind, label string) *hclBlock {
+	for _, child := range b.blocks[kind] {
+		if label == "" || len(child.labels) > 0 && child.labels[0] == label {
+			return child
 		}
 	}
-	return &block{}
+	return &hclBlock{}
 }
 
-// text is a string, "" if there is none.
-func (b *block) text(name string) string {
+// text returns a string attribute, or "" if there is none.
+func (b *hclBlock) text(name string) string {
 	if v, ok := b.values[name]; ok && v.Type() == cty.String {
 		return v.AsString()
 	}
 	return ""
 }
 
-// number is a whole number, -1 if there is none.
-func (b *block) number(name string) int {
+// number returns an integer attribute, or -1 if there is none.
+func (b *hclBlock) number(name string) int {
 	v, ok := b.values[name]
 	if !ok || v.Type() != cty.Number {
 		return -1
@@ -81,17 +81,17 @@ func (b *block) number(name string) int {
 	return int(n)
 }
 
-func (b *block) is(name string) bool {
+func (b *hclBlock) is(name string) bool {
 	v, ok := b.values[name]
 	return ok && v.Type() == cty.Bool && v.True()
 }
 
-// texts is a list of strings.
-func (b *block) texts(name string) (all []string) {
+// texts returns an attribute that is a list of strings.
+func (b *hclBlock) texts(name string) (values []string) {
 	if v, ok := b.values[name]; ok {
 		for _, item := range v.AsValueSlice() {
-			all = append(all, item.AsString())
+			values = append(values, item.AsString())
 		}
 	}
-	return all
+	return values
 }

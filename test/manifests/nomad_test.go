@@ -9,10 +9,10 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-const theJob = "../../deploy/nomad/sidelock.nomad.hcl"
+const nomadJobPath = "../../deploy/nomad/sidelock.nomad.hcl"
 
-// allocated is what Nomad tells a job of the allocation that it runs in.
-func allocated(host string) allocation {
+// newAllocation returns the variables that Nomad provides to a job in an allocation.
+func newAllocation(host string) allocation {
 	return allocation{
 		"NOMAD_SHORT_ALLOC_ID": cty.StringVal("5ae21c8e"), "NOMAD_TASK_DIR": cty.StringVal("/local"), "NOMAD_SECRETS_DIR": cty.StringVal("/secrets"),
 		"NOMAD_HOST_ADDR_peer": cty.StringVal(host),
@@ -20,21 +20,21 @@ func allocated(host string) allocation {
 	}
 }
 
-func jobOf(t *testing.T, file string) *block {
+func mustReadJob(t *testing.T, file string) *hclBlock {
 	t.Helper()
-	job, err := readJob(file, allocated("10.0.0.1:23456"))
+	job, err := readJob(file, newAllocation("10.0.0.1:23456"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return job
 }
 
-func TestNomadJobFitsTheProgram(t *testing.T) {
-	f := theFacts(t)
-	for _, found := range jobFindings(jobOf(t, theJob), f) {
+func TestNomadJob_MatchesServer(t *testing.T) {
+	f := loadServerFacts(t)
+	for _, found := range checkNomadJob(mustReadJob(t, nomadJobPath), f) {
 		t.Error(found)
 	}
-	text, file := read(t, theJob), filepath.Join(t.TempDir(), "job.hcl")
+	text, file := readFile(t, nomadJobPath), filepath.Join(t.TempDir(), "job.hcl")
 	for _, s := range []struct{ old, new string }{
 		{`hook    = "prestart"`, `hook    = "poststart"`},
 		{"leader = true", "leader = false"},
@@ -54,26 +54,26 @@ func TestNomadJobFitsTheProgram(t *testing.T) {
 		{"uid         = 65532", "uid         = 0"},
 		{"canary           = 1", "canary           = 0"},
 	} {
-		write(t, file, strings.Replace(text, s.old, s.new, 1))
-		if !strings.Contains(text, s.old) || len(jobFindings(jobOf(t, file), f)) == 0 {
+		writeFile(t, file, strings.Replace(text, s.old, s.new, 1))
+		if !strings.Contains(text, s.old) || len(checkNomadJob(mustReadJob(t, file), f)) == 0 {
 			t.Errorf("%q instead of %q is not noticed", s.new, s.old)
 		}
 	}
 }
 
-// TestNomadTaskServes starts the task's command with its variables: its configuration is lawful,
-// and it waits for the other two.
-func TestNomadTaskServes(t *testing.T) {
+// TestNomadTask_Started_WaitsForBootstrap runs the task's command with its environment. The configuration must be
+// valid, and the node must wait for the other two.
+func TestNomadTask_Started_WaitsForBootstrap(t *testing.T) {
 	t.Parallel()
 	peer := freeAddress(t)
-	job, err := readJob(theJob, allocated(peer))
+	job, err := readJob(nomadJobPath, newAllocation(peer))
 	if err != nil {
 		t.Fatal(err)
 	}
 	task := job.at("job", "web").at("group", "web").at("task", "sidelock")
 	dir := t.TempDir()
-	write(t, dir+"/secrets/peer.secret", aSecret)
-	write(t, dir+"/local/peers", peer+"\n")
+	writeFile(t, dir+"/secrets/peer.secret", testSecret)
+	writeFile(t, dir+"/local/peers", peer+"\n")
 	own := map[string]string{"NOMAD_ALLOC_ID": "5ae21c8e-0000-0000-0000-000000000000", "PATH": os.Getenv("PATH")}
 	inside := strings.NewReplacer("/local/", dir+"/local/", "/secrets/", dir+"/secrets/")
 	for name, value := range task.at("env", "").values {
@@ -84,12 +84,12 @@ func TestNomadTaskServes(t *testing.T) {
 	for name, value := range own {
 		env = append(env, name+"="+value)
 	}
-	p := launch(t, task.at("config", "").texts("args"), env)
+	p := startProcess(t, task.at("config", "").texts("args"), env)
 	ops := p.servesOps()
-	if live, ready := get(ops, "/livez"), get(ops, "/readyz"); live != 200 || ready != 503 {
+	if live, ready := getStatus(ops, "/livez"), getStatus(ops, "/readyz"); live != 200 || ready != 503 {
 		t.Errorf("one of three is live: %d, ready: %d", live, ready)
 	}
 	p.until("it waits for the others", func() bool { return strings.Contains(p.log.String(), "waiting to form a group") })
 	p.wantNoWarningOfSettings()
-	p.stop(mostNomadWaits)
+	p.stop(nomadMaxKillTimeout)
 }

@@ -11,9 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// pod is one of a workload: its sidecar, with the container's own arguments and variables. In place
-// of the cluster it has a loopback address, a folder for each volume, and a file for the name of
-// the headless service.
+// pod simulates one pod of a workload by running its sidecar with the container's arguments and environment. A
+// loopback address replaces the pod network, a directory replaces each volume, and a file replaces the DNS name of
+// the headless Service.
 type pod struct {
 	*process
 	w         workload
@@ -21,7 +21,7 @@ type pod struct {
 	env       []string
 }
 
-// cluster is where pods are: the file that says who is where, as DNS does.
+// cluster simulates the Kubernetes cluster that the pods run in. A file of peer addresses takes the role of DNS.
 type cluster struct {
 	t       *testing.T
 	dir     string
@@ -30,53 +30,54 @@ type cluster struct {
 
 func newCluster(t *testing.T) *cluster { return &cluster{t: t, dir: t.TempDir()} }
 
-// names is the file in place of the name.
+// names returns the path of the file that replaces the DNS name of the headless Service.
 func (c *cluster) names() string { return filepath.Join(c.dir, "names") }
 
-// start runs as many pods of a workload at once as it has replicas, and one of a job.
-func (c *cluster) start(w workload) (all []*pod) {
+// start starts all replicas of a workload in parallel, or a single pod for a job.
+func (c *cluster) start(w workload) (pods []*pod) {
 	c.t.Helper()
 	for i := range max(1, w.replicas) {
 		p := &pod{w: w, peer: freeAddress(c.t)}
 		p.env = c.variables(w, fmt.Sprintf("%s-%d", w.name, i), p.peer)
-		all = append(all, p)
+		pods = append(pods, p)
 		if w.member() {
 			c.members = append(c.members, p.peer)
 		}
 	}
-	write(c.t, c.names(), strings.Join(c.members, "\n")+"\n")
-	for _, p := range all {
-		p.process = launch(c.t, w.sidecar().Args, p.env)
+	writeFile(c.t, c.names(), strings.Join(c.members, "\n")+"\n")
+	for _, p := range pods {
+		p.process = startProcess(c.t, w.sidecar().Args, p.env)
 	}
-	for _, p := range all {
+	for _, p := range pods {
 		p.ops = p.servesOps()
 	}
-	return all
+	return pods
 }
 
-// variables are those of the pod, with what is the cluster's replaced: nothing else is touched.
+// variables returns the pod's environment. It replaces only the values that depend on Kubernetes, such as paths and
+// addresses.
 func (c *cluster) variables(w workload, name, peer string) []string {
 	c.t.Helper()
-	own, err := w.variables(place{name, peer[:strings.LastIndexByte(peer, ':')], "zone-" + name})
+	own, err := w.variables(podInfo{name, peer[:strings.LastIndexByte(peer, ':')], "zone-" + name})
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	for _, flag := range []string{"data-dir", "peer-secret-file"} {
-		path := own[variable(flag)]
-		m, ok := mount(w.sidecar(), path)
+		path := own[envForFlag(flag)]
+		m, ok := findMount(w.sidecar(), path)
 		if !ok {
 			c.t.Fatalf("--%s %s is on no volume", flag, path)
 		}
-		own[variable(flag)] = filepath.Join(c.dir, name, m.Name, strings.TrimPrefix(path, m.MountPath))
+		own[envForFlag(flag)] = filepath.Join(c.dir, name, m.Name, strings.TrimPrefix(path, m.MountPath))
 	}
-	write(c.t, own[variable("peer-secret-file")], aSecret)
-	if want := "dns:web-sidelock:5626"; own[variable("join")] != want {
-		c.t.Fatalf("--join is %s, want %s", own[variable("join")], want)
+	writeFile(c.t, own[envForFlag("peer-secret-file")], testSecret)
+	if want := "dns:web-sidelock:5626"; own[envForFlag("join")] != want {
+		c.t.Fatalf("--join is %s, want %s", own[envForFlag("join")], want)
 	}
-	own[variable("join")] = "file:" + c.names()
-	own[variable("peer-addr")], own[variable("ops-addr")], own[variable("api-addr")] = peer, "127.0.0.1:0", "127.0.0.1:0"
+	own[envForFlag("join")] = "file:" + c.names()
+	own[envForFlag("peer-addr")], own[envForFlag("ops-addr")], own[envForFlag("api-addr")] = peer, "127.0.0.1:0", "127.0.0.1:0"
 	own["KUBERNETES_SERVICE_HOST"], own["PATH"] = "10.96.0.1", os.Getenv("PATH")
-	if err := os.MkdirAll(filepath.Dir(own[variable("data-dir")]), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(own[envForFlag("data-dir")]), 0o700); err != nil {
 		c.t.Fatal(err)
 	}
 	var env []string
@@ -86,15 +87,15 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 	return env
 }
 
-// probed is what the kubelet is answered.
+// probed runs the named probe and returns the status code that the kubelet would see.
 func (p *pod) probed(which string) int {
 	c := p.w.sidecar()
 	probe := map[string]string{"startup": c.StartupProbe.HTTPGet.Path, "readiness": c.ReadinessProbe.HTTPGet.Path,
 		"liveness": c.LivenessProbe.HTTPGet.Path}
-	return get(p.ops, probe[which])
+	return getStatus(p.ops, probe[which])
 }
 
-// awaitStarted waits until the application of the pod would be started.
+// awaitStarted waits until the kubelet would start the pod's application.
 func (p *pod) awaitStarted() {
 	p.t.Helper()
 	p.until("its startup probe says yes", func() bool { return p.probed("startup") == 200 })
@@ -104,30 +105,31 @@ func (p *pod) awaitStarted() {
 	p.wantNoWarningOfSettings()
 }
 
-// grace is how long the kubelet leaves the sidecar when the application has taken its usual time.
+// grace returns how much of the termination grace period remains for the sidecar if the application takes
+// appStopTimeout to exit.
 func (p *pod) grace() time.Duration {
-	return time.Duration(*p.w.pod.Spec.TerminationGracePeriodSeconds)*time.Second - applicationStops
+	return time.Duration(*p.w.pod.Spec.TerminationGracePeriodSeconds)*time.Second - appStopTimeout
 }
 
-// TestPodsFormAGroup starts what a StatefulSet and a Deployment start: all replicas at once. Each
-// has its application started when the group is there, and each stops in the time that it is given.
-func TestPodsFormAGroup(t *testing.T) {
+// TestPods_StartedInParallel_BootstrapCluster starts all replicas in parallel, as a StatefulSet or a Deployment does.
+// Every startup probe must succeed once the cluster has bootstrapped, and a pod must stop within its grace period.
+func TestPods_StartedInParallel_BootstrapCluster(t *testing.T) {
 	t.Parallel()
 	for _, variant := range []string{"statefulset", "deployment"} {
 		t.Run(variant, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)
-			pods := c.start(variantOf(t, variant).workloads()[0])
+			pods := c.start(buildVariant(t, variant).workloads()[0])
 			if code := pods[0].probed("liveness"); code != 200 {
 				t.Errorf("liveness says %d before there is a group", code)
 			}
 			for _, p := range pods {
 				p.awaitStarted()
 			}
-			if code := get(pods[0].ops, "/metrics"); code != 200 {
+			if code := getStatus(pods[0].ops, "/metrics"); code != 200 {
 				t.Errorf("metrics: %d", code)
 			}
-			if code := get(pods[0].ops, "/v1/locks"); code != 404 {
+			if code := getStatus(pods[0].ops, "/v1/locks"); code != 404 {
 				t.Errorf("the API answers with %d on --ops-addr", code)
 			}
 			pods[0].stop(pods[0].grace())
@@ -135,30 +137,29 @@ func TestPodsFormAGroup(t *testing.T) {
 	}
 }
 
-// TestJobRunsUnderALockAndItsSidecarEnds starts the job of the cronjob beside the group of the
-// StatefulSet: the sidecar is an agent, the job's own command takes the lock through it, and a pod
-// whose job is done is gone soon.
-func TestJobRunsUnderALockAndItsSidecarEnds(t *testing.T) {
+// TestCronJob_RunsUnderLock_SidecarExits runs the CronJob's pod against the StatefulSet's cluster. The job's command
+// acquires the lock through its sidecar, which is a proxy, and the sidecar must exit promptly once the job is done.
+func TestCronJob_RunsUnderLock_SidecarExits(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	c.start(variantOf(t, "statefulset").workloads()[0])
-	w := variantOf(t, "cronjob").workloads()[0]
-	agent := c.start(w)[0]
-	agent.awaitStarted()
+	c.start(buildVariant(t, "statefulset").workloads()[0])
+	w := buildVariant(t, "cronjob").workloads()[0]
+	proxy := c.start(w)[0]
+	proxy.awaitStarted()
 	job := w.pod.Spec.Containers[0]
 	if job.Command[0] != "sidelock" {
 		t.Fatalf("the job runs %v", job.Command)
 	}
-	done := launch(t, append(job.Command[1:], job.Args...), []string{"SIDELOCK_SERVER=http://" + agent.api(),
+	done := startProcess(t, append(job.Command[1:], job.Args...), []string{"SIDELOCK_SERVER=http://" + proxy.api(),
 		"PATH=" + os.Getenv("PATH")})
-	done.ends(within, 0)
+	done.ends(startupTimeout, 0)
 	if out := done.log.String(); !strings.HasPrefix(out, "token 1") {
 		t.Errorf("the job printed %q, want its fencing token", out)
 	}
-	agent.stop(agent.grace())
+	proxy.stop(proxy.grace())
 }
 
-// api is where the sidecar of a pod serves the API.
+// api returns the address on which the pod's sidecar serves the API.
 func (p *pod) api() string {
 	p.t.Helper()
 	const before = `"msg":"serving the API","addr":"`
@@ -170,39 +171,39 @@ func (p *pod) api() string {
 	return addr
 }
 
-// TestForgottenSettingsAreRefused: what the variants set is what it takes.
-func TestForgottenSettingsAreRefused(t *testing.T) {
+// TestServe_RequiredSettingMissing_Fails checks that the settings that the variants provide are in fact required.
+func TestServe_RequiredSettingMissing_Fails(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	w := variantOf(t, "deployment").workloads()[0]
+	w := buildVariant(t, "deployment").workloads()[0]
 	for _, flag := range []string{"join", "cluster-size", "peer-secret-file"} {
 		var env []string
 		for _, e := range c.variables(w, "web-x", "127.0.0.1:0") {
-			if !strings.HasPrefix(e, variable(flag)+"=") {
+			if !strings.HasPrefix(e, envForFlag(flag)+"=") {
 				env = append(env, e)
 			}
 		}
-		if flag == "peer-secret-file" { // loopback would need none
-			env = append(env, variable("peer-addr")+"=:0")
+		if flag == "peer-secret-file" { // not required on loopback
+			env = append(env, envForFlag("peer-addr")+"=:0")
 		}
-		p := launch(t, w.sidecar().Args, env)
-		p.ends(endsWithin, 2)
+		p := startProcess(t, w.sidecar().Args, env)
+		p.ends(exitTimeout, 2)
 		if !strings.Contains(p.log.String(), "--"+flag) {
 			t.Errorf("without --%s it says only %s", flag, p.log)
 		}
 	}
 }
 
-// TestClaimIsRecovered stops a group, and runs the pod of recover.yaml on one of its volumes: as it
-// is, and with --yes. That one alone is a group then, and serves.
-func TestClaimIsRecovered(t *testing.T) {
+// TestRecoverPod_OneVolume_RestoresCluster stops a cluster and runs the pod from recover.yaml on one of its volumes,
+// first unchanged and then with --yes. That node must then serve as a single-node cluster.
+func TestRecoverPod_OneVolume_RestoresCluster(t *testing.T) {
 	t.Parallel()
 	var recoverers []corev1.Pod
-	if err := add(&recoverers, []byte(read(t, kubernetes+"/recover.yaml"))); err != nil {
+	if err := appendStrict(&recoverers, []byte(readFile(t, kubernetesDir+"/recover.yaml"))); err != nil {
 		t.Fatal(err)
 	}
 	c := newCluster(t)
-	w := variantOf(t, "statefulset").workloads()[0]
+	w := buildVariant(t, "statefulset").workloads()[0]
 	pods := c.start(w)
 	for _, p := range pods {
 		p.awaitStarted()
@@ -219,10 +220,10 @@ func TestClaimIsRecovered(t *testing.T) {
 		filepath.Join(c.dir, w.name+"-0", w.claims[0].Name))
 	for _, word := range []string{"--show", "--yes"} {
 		args := strings.Fields(strings.Replace(onVolume.Replace(strings.Join(r.Containers[0].Args, " ")), "--show", word, 1))
-		launch(t, args, nil).ends(endsWithin, 0)
+		startProcess(t, args, nil).ends(exitTimeout, 0)
 	}
-	survivor := launch(t, w.sidecar().Args, pods[0].env)
+	survivor := startProcess(t, w.sidecar().Args, pods[0].env)
 	ops := survivor.servesOps()
-	survivor.until("it serves alone", func() bool { return get(ops, "/readyz?quorum=1") == 200 })
+	survivor.until("it serves alone", func() bool { return getStatus(ops, "/readyz?quorum=1") == 200 })
 	survivor.stop(pods[0].grace())
 }

@@ -18,35 +18,35 @@ import (
 	"time"
 )
 
-// within is how long a group of processes may take to form, on a machine that has other things to
-// do; endsWithin is the least time that one of them is given to stop.
+// startupTimeout is how long a cluster may take to bootstrap on a busy machine. exitTimeout is the minimum time that
+// a process is given to exit.
 const (
-	within     = 60 * time.Second
-	endsWithin = 30 * time.Second
+	startupTimeout = 60 * time.Second
+	exitTimeout    = 30 * time.Second
 )
 
-// process is one sidelock that was started.
+// process is a sidelock process started by a test.
 type process struct {
 	t    *testing.T
 	cmd  *exec.Cmd
-	log  *transcript
-	done chan struct{} // closed when it has ended
+	log  *syncBuffer
+	done chan struct{} // closed when the process has exited
 }
 
-// launch starts the program with nothing in its environment but what is given.
-func launch(t *testing.T, args, env []string) *process {
+// startProcess starts sidelock with env as its entire environment.
+func startProcess(t *testing.T, args, env []string) *process {
 	t.Helper()
-	p := &process{t: t, cmd: exec.Command(program, args...), log: &transcript{}, done: make(chan struct{})}
+	p := &process{t: t, cmd: exec.Command(binaryPath, args...), log: &syncBuffer{}, done: make(chan struct{})}
 	p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr = env, p.log, p.log
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
-		_ = p.cmd.Wait() // its code is in ProcessState
+		_ = p.cmd.Wait() // the exit code is in ProcessState
 		close(p.done)
 	}()
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it may have ended
+		_ = p.cmd.Process.Kill() // it may have exited already
 		<-p.done
 		if t.Failed() {
 			t.Logf("%v:\n%s", args, p.log)
@@ -55,12 +55,12 @@ func launch(t *testing.T, args, env []string) *process {
 	return p
 }
 
-// servesOps waits for the address at which probes and metrics are served.
+// servesOps waits until the process logs the address of its probes and metrics, and returns that address.
 func (p *process) servesOps() string {
 	p.t.Helper()
 	var addr string
 	p.until("it serves probes", func() bool {
-		if m := opsIn.FindStringSubmatch(p.log.String()); m != nil {
+		if m := opsAddrRE.FindStringSubmatch(p.log.String()); m != nil {
 			addr = m[1]
 		}
 		return addr != ""
@@ -68,78 +68,78 @@ func (p *process) servesOps() string {
 	return addr
 }
 
-var opsIn = regexp.MustCompile(`serving probes and metrics"?,?.*?addr(?:=|":")([0-9.:\[\]]+)`)
+var opsAddrRE = regexp.MustCompile(`serving probes and metrics"?,?.*?addr(?:=|":")([0-9.:\[\]]+)`)
 
-// until waits for something that the process does, and fails when it ends instead.
-func (p *process) until(what string, is func() bool) {
+// until polls cond until it is true. It fails the test on timeout or if the process exits first.
+func (p *process) until(what string, cond func() bool) {
 	p.t.Helper()
-	over := time.After(within)
-	for !is() {
+	timeout := time.After(startupTimeout)
+	for !cond() {
 		select {
 		case <-p.done:
 			p.t.Fatalf("it ended with %v before %s", p.cmd.ProcessState, what)
-		case <-over:
-			p.t.Fatalf("not within %s: %s", within, what)
+		case <-timeout:
+			p.t.Fatalf("not within %s: %s", startupTimeout, what)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// stop sends SIGTERM and wants an orderly end.
-func (p *process) stop(in time.Duration) {
+// stop sends SIGTERM and expects a graceful exit.
+func (p *process) stop(timeout time.Duration) {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		p.t.Fatal(err)
 	}
-	p.ends(in, 0)
+	p.ends(timeout, 0)
 }
 
-// ends waits for the end of the process, and wants its exit code.
-func (p *process) ends(in time.Duration, code int) {
+// ends waits for the process to exit and checks its exit code.
+func (p *process) ends(timeout time.Duration, code int) {
 	p.t.Helper()
 	select {
 	case <-p.done:
 		if got := p.cmd.ProcessState.ExitCode(); got != code {
 			p.t.Errorf("it ended with %d, want %d", got, code)
 		}
-	case <-time.After(in):
-		p.t.Fatalf("it has not ended within %s", in)
+	case <-time.After(timeout):
+		p.t.Fatalf("it has not ended within %s", timeout)
 	}
 }
 
-var asker = &http.Client{Timeout: 5 * time.Second}
+var httpClient = &http.Client{Timeout: 5 * time.Second}
 
-// get is the status of a GET, 0 if nobody answers.
-func get(addr, path string) int {
-	answer, err := asker.Get("http://" + addr + path)
+// getStatus returns the status code of a GET request, or 0 if the request fails.
+func getStatus(addr, path string) int {
+	resp, err := httpClient.Get("http://" + addr + path)
 	if err != nil {
 		return 0
 	}
-	defer answer.Body.Close()
-	_, _ = io.Copy(io.Discard, answer.Body)
-	return answer.StatusCode
+	defer resp.Body.Close()
+	_, _ = io.Copy(io.Discard, resp.Body)
+	return resp.StatusCode
 }
 
-// transcript is what a process prints, to be read while it goes on.
-type transcript struct {
+// syncBuffer collects the output of a process and can be read while the process is running.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (t *transcript) Write(p []byte) (int, error) {
+func (t *syncBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.Write(p)
 }
 
-func (t *transcript) String() string {
+func (t *syncBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.text.String()
 }
 
-// freeAddress is an address on loopback that nobody listens on: the kernel chooses the port, on an
-// IP address that nobody else uses.
+// freeAddress returns an unused loopback address. It picks a random IP address to avoid collisions, and lets the
+// kernel choose the port.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254)))
@@ -150,8 +150,8 @@ func freeAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// write makes a file with its folders.
-func write(t *testing.T, path, text string) {
+// writeFile writes a file, creating its parent directories as needed.
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
@@ -161,8 +161,8 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// wantNoWarningOfSettings: a variable or relation that serve warns of is a slip in a file of
-// deploy/.
+// wantNoWarningOfSettings fails the test if serve warned about its configuration, which indicates a mistake in a file
+// in deploy/.
 func (p *process) wantNoWarningOfSettings() {
 	p.t.Helper()
 	for _, bad := range []string{"is not known and was ignored", "survives no failure"} {

@@ -2,55 +2,55 @@ package manifests
 
 import "time"
 
-// facts are what the files of deploy/ have to agree with: the program as it is.
-type facts struct {
-	flags        map[string]bool // of `sidelock serve`
-	drain        time.Duration   // --drain-timeout, where it is not given
-	leave, close time.Duration   // how long --ephemeral, and then the end, may take
+// serverFacts are the properties of the current sidelock binary that the files in deploy/ must be consistent with.
+type serverFacts struct {
+	flags        map[string]bool // flags of `sidelock serve`
+	drain        time.Duration   // default of --drain-timeout
+	leave, close time.Duration   // timeouts for leaving the cluster (--ephemeral) and for the rest of the shutdown
 }
 
-// report collects the findings of one rule.
-type report func(format string, args ...any)
+// reportFunc reports one violation of a rule.
+type reportFunc func(format string, args ...any)
 
 // rule checks one variant.
 type rule struct {
 	name  string
-	check func(*manifest, facts, report)
+	check func(*manifest, serverFacts, reportFunc)
 }
 
-// rules are all that there are; a test demands a violation for each.
+// rules returns all rules. A test requires an example violation for each.
 func rules() []rule {
 	return []rule{
-		{"native-sidecar", each(nativeSidecar)},
-		{"flags", flags},
-		{"probes", each(probes)},
-		{"grace", grace},
-		{"images", each(images)},
-		{"privileges", each(privileges)},
-		{"resources", each(resources)},
-		{"service-links", each(serviceLinks)},
-		{"secret", secret},
-		{"volumes", volumes},
-		{"api-stays-inside", apiStaysInside},
-		{"service", service},
-		{"policy", policy},
-		{"budget", budget},
-		{"selectors", selectors},
-		{"spread", each(spread)},
-		{"first-start", firstStart},
-		{"rollout", rollout},
-		{"agent", agent},
-		{"cluster-name", each(clusterName)},
-		{"monitor", monitor},
-		{"mesh", each(mesh)},
+		{"native-sidecar", perWorkload(checkNativeSidecar)},
+		{"flags", checkFlags},
+		{"probes", perWorkload(checkProbes)},
+		{"grace", checkGracePeriod},
+		{"images", perWorkload(checkImages)},
+		{"privileges", perWorkload(checkPrivileges)},
+		{"resources", perWorkload(checkResources)},
+		{"service-links", perWorkload(checkServiceLinks)},
+		{"secret", checkSecret},
+		{"volumes", checkVolumes},
+		{"api-stays-inside", checkAPINotExposed},
+		{"service", checkService},
+		{"policy", checkNetworkPolicy},
+		{"budget", checkDisruptionBudget},
+		{"selectors", checkSelectors},
+		{"spread", perWorkload(checkTopologySpread)},
+		{"first-start", checkBootstrap},
+		{"rollout", checkRollout},
+		{"agent", checkJobIsProxy},
+		{"cluster-name", perWorkload(checkClusterName)},
+		{"monitor", checkPodMonitor},
+		{"mesh", perWorkload(checkMeshExclusions)},
 	}
 }
 
-// each is a rule that looks at one workload after the other.
-func each(check func(workload, report)) func(*manifest, facts, report) {
-	return func(m *manifest, _ facts, found report) {
+// perWorkload returns a check that applies check to every workload of a manifest.
+func perWorkload(check func(workload, reportFunc)) func(*manifest, serverFacts, reportFunc) {
+	return func(m *manifest, _ serverFacts, errorf reportFunc) {
 		for _, w := range m.workloads() {
-			check(w, found)
+			check(w, errorf)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// workload is what the kinds that make pods have in common.
+// workload holds the fields that StatefulSets, Deployments and CronJobs have in common.
 type workload struct {
 	kind, name string
 	replicas   int                   // 0 for a CronJob
@@ -18,21 +18,21 @@ type workload struct {
 	claims     []corev1.PersistentVolumeClaim
 }
 
-func (m *manifest) workloads() (all []workload) {
+func (m *manifest) workloads() (workloads []workload) {
 	for _, o := range m.statefulSets {
-		all = append(all, workload{"StatefulSet", o.Name, replicas(o.Spec.Replicas), o.Spec.Selector, o.Spec.Template,
+		workloads = append(workloads, workload{"StatefulSet", o.Name, replicas(o.Spec.Replicas), o.Spec.Selector, o.Spec.Template,
 			o.Spec.VolumeClaimTemplates})
 	}
 	for _, o := range m.deployments {
-		all = append(all, workload{"Deployment", o.Name, m.least(o), o.Spec.Selector, o.Spec.Template, nil})
+		workloads = append(workloads, workload{"Deployment", o.Name, m.least(o), o.Spec.Selector, o.Spec.Template, nil})
 	}
 	for _, o := range m.cronJobs {
-		all = append(all, workload{"CronJob", o.Name, 0, nil, o.Spec.JobTemplate.Spec.Template, nil})
+		workloads = append(workloads, workload{"CronJob", o.Name, 0, nil, o.Spec.JobTemplate.Spec.Template, nil})
 	}
-	return all
+	return workloads
 }
 
-// least returns the number of pods of a Deployment, or the least number that its autoscaler decides.
+// least returns the replica count of a Deployment, or the minimum count of its autoscaler.
 func (m *manifest) least(d appsv1.Deployment) int {
 	for _, a := range m.autoscalers {
 		if a.Spec.ScaleTargetRef.Name == d.Name && d.Spec.Replicas == nil {
@@ -49,7 +49,7 @@ func replicas(n *int32) int {
 	return int(*n)
 }
 
-// sidecar is the container named sidelock; a zero one if there is none.
+// sidecar returns the init container named sidelock, or the zero value if there is none.
 func (w workload) sidecar() corev1.Container {
 	for _, c := range w.pod.Spec.InitContainers {
 		if c.Name == "sidelock" {
@@ -59,21 +59,21 @@ func (w workload) sidecar() corev1.Container {
 	return corev1.Container{}
 }
 
-// containers are all of the pod.
+// containers returns all containers of the pod, including init containers.
 func (w workload) containers() []corev1.Container {
 	return append(append([]corev1.Container{}, w.pod.Spec.InitContainers...), w.pod.Spec.Containers...)
 }
 
-// place is what the kubelet tells a container of its pod.
-type place struct{ name, ip, zone string }
+// podInfo holds the pod fields that the kubelet exposes through the downward API.
+type podInfo struct{ name, ip, zone string }
 
-// variables are those of the sidecar in a pod that is in some place.
-func (w workload) variables(p place) (map[string]string, error) {
+// variables returns the environment of the sidecar in the pod p.
+func (w workload) variables(p podInfo) (map[string]string, error) {
 	known := map[string]string{"metadata.name": p.name, "status.podIP": p.ip,
 		"metadata.labels['topology.kubernetes.io/zone']": p.zone}
-	all := map[string]string{}
+	env := map[string]string{}
 	for _, e := range w.sidecar().Env {
-		all[e.Name] = w.expand(e.Value)
+		env[e.Name] = w.expand(e.Value)
 		if from := e.ValueFrom; from != nil {
 			value, ok := "", false
 			if from.FieldRef != nil {
@@ -82,15 +82,15 @@ func (w workload) variables(p place) (map[string]string, error) {
 			if !ok {
 				return nil, fmt.Errorf("%s comes from %v, which this check does not know", e.Name, from)
 			}
-			all[e.Name] = value
+			env[e.Name] = value
 		}
 	}
-	return all, nil
+	return env, nil
 }
 
-// setting is what a flag of serve is set to, "" if it is not.
+// setting returns the value that the sidecar's environment gives a flag of serve, or "" if it is unset.
 func (w workload) setting(flag string) string {
-	name := variable(flag)
+	name := envForFlag(flag)
 	for _, e := range w.sidecar().Env {
 		if e.Name == name {
 			return w.expand(e.Value)
@@ -107,17 +107,17 @@ func (w workload) expand(value string) string {
 	return value
 }
 
-// flagOf returns the flag of serve that a variable sets.
-func flagOf(variable string) string {
+// flagForEnv returns the flag of serve that corresponds to an environment variable.
+func flagForEnv(variable string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, "SIDELOCK_"), "_", "-"))
 }
 
-func variable(flag string) string {
+func envForFlag(flag string) string {
 	return "SIDELOCK_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// mount is the volume that a path in a container is on.
-func mount(c corev1.Container, path string) (m corev1.VolumeMount, ok bool) {
+// findMount returns the volume mount that contains path.
+func findMount(c corev1.Container, path string) (m corev1.VolumeMount, ok bool) {
 	for _, m := range c.VolumeMounts {
 		if strings.HasPrefix(path, m.MountPath+"/") {
 			return m, true
@@ -126,7 +126,7 @@ func mount(c corev1.Container, path string) (m corev1.VolumeMount, ok bool) {
 	return m, false
 }
 
-// volume is a volume of the pod by its name; a zero one if there is none.
+// volume returns the pod's volume with the given name, or the zero value if there is none.
 func (w workload) volume(name string) corev1.Volume {
 	for _, v := range w.pod.Spec.Volumes {
 		if v.Name == name {

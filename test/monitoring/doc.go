@@ -1,8 +1,7 @@
-// Package monitoring holds what is in deploy/ to what sidecars do. It is tests alone.
+// Package monitoring verifies the monitoring configuration in deploy/ against real sidecars. It contains only tests.
 //
-// Prometheus' own programs judge its files: promtool the alerts, their tests and the configuration
-// (prometheus), and a Prometheus that scrapes three sidecars at work must have an answer to every
-// query of the dashboard and know every series of the alerts (grafana). Both come with Debian's
-// package prometheus; .ci/run fetches it. Where they are not on the path, a line says that nothing
-// was tested.
+// The alerts, their unit tests and the Prometheus configuration are checked with promtool. In addition, a Prometheus
+// server that scrapes three sidecars under load must return data for every query of the Grafana dashboard and know
+// every series that the alerts use. Both programs are in Debian's prometheus package. The tests are skipped if they
+// are not on the PATH.
 package monitoring

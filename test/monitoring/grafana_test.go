@@ -21,18 +21,17 @@ import (
 
 const dashboardFile = "../../deploy/grafana/sidelock.json"
 
-// TestDashboardAndAlertsAreOfSeriesThatThereAre has three sidecars at work, through an election,
-// and a Prometheus that scrapes them: every query of the dashboard must find something, and what
-// happened must show.
-func TestDashboardAndAlertsAreOfSeriesThatThereAre(t *testing.T) {
+// TestDashboardAndAlerts_UseExistingSeries has Prometheus scrape three sidecars during a Raft election and under
+// load. Every dashboard query must return data, and the metrics must reflect what happened.
+func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 	const program = "prometheus"
 	testenv.Require(t, program)
-	queries := dashboard(t)
-	g := chaos.Start(t, 3, slices.Concat(certificates(t), []string{
+	queries := dashboardQueries(t)
+	cluster := chaos.Start(t, 3, slices.Concat(peerTLSArgs(t), []string{
 		"--ops-addr", "127.0.0.1:0", "--metrics-names", "deploy-waited,deploy-forgotten,deploy-queue,chief", "--raft-timing", "fast"})...)
-	p := startPrometheus(t, g, program)
-	chaos.Until(t, within, "the first scrapes", func() error { return p.finds(`count(sidelock_raft_term) == 3`) })
-	elect(t, g)
+	p := startPrometheus(t, cluster, program)
+	chaos.Until(t, waitTimeout, "the first scrapes", func() error { return p.checkHasData(`count(sidelock_raft_term) == 3`) })
+	forceElection(t, cluster)
 
 	queries = append(queries,
 		`max(increase(sidelock_raft_term[1m])) > 0`,
@@ -48,13 +47,13 @@ func TestDashboardAndAlertsAreOfSeriesThatThereAre(t *testing.T) {
 		`min(sidelock_data_size_bytes - sidelock_data_free_bytes) > 0`,
 		`max(sidelock_round_undone_seconds{name="nightly"}) == 0`,
 		`max(sidelock_replica_age_seconds) < 5`, `min(sidelock_ready) == 1`)
-	load := newLoad(t, g)
-	for deadline := time.Now().Add(within); len(queries) > 0; {
-		load.round()
-		queries = slices.DeleteFunc(queries, func(query string) bool { return p.finds(query) == nil })
+	load := newLoadGenerator(t, cluster)
+	for deadline := time.Now().Add(waitTimeout); len(queries) > 0; {
+		load.runIteration()
+		queries = slices.DeleteFunc(queries, func(query string) bool { return p.checkHasData(query) == nil })
 		if time.Now().After(deadline) {
 			for _, query := range queries {
-				t.Error(p.finds(query))
+				t.Error(p.checkHasData(query))
 			}
 			break
 		}
@@ -62,11 +61,11 @@ func TestDashboardAndAlertsAreOfSeriesThatThereAre(t *testing.T) {
 	p.wantAlerts()
 }
 
-// within is far more than anything here takes; only what never comes takes so long.
-const within = 30 * time.Second
+// waitTimeout is generous, so that only an event that never happens reaches it.
+const waitTimeout = 30 * time.Second
 
-// dashboard are the queries of all panels, with what Grafana puts in the place of its variables.
-func dashboard(t *testing.T) (queries []string) {
+// dashboardQueries returns the queries of all panels, with Grafana's variables substituted.
+func dashboardQueries(t *testing.T) (queries []string) {
 	t.Helper()
 	var board struct {
 		Panels []struct {
@@ -74,7 +73,7 @@ func dashboard(t *testing.T) (queries []string) {
 			Targets     []struct{ Expr string }
 		}
 	}
-	if err := json.Unmarshal([]byte(read(t, dashboardFile)), &board); err != nil {
+	if err := json.Unmarshal([]byte(readFile(t, dashboardFile)), &board); err != nil {
 		t.Fatal(err)
 	}
 	variables := strings.NewReplacer("$job", "sidelock", "$instance", ".*", "$__rate_interval", "1m")
@@ -96,15 +95,15 @@ func dashboard(t *testing.T) (queries []string) {
 	return queries
 }
 
-// wantAlerts holds the alerts to Prometheus' own view of them: each is loaded and can be evaluated,
-// and is of series that there are.
+// wantAlerts checks that Prometheus has loaded every alert and can evaluate it, and that the alerts use only existing
+// series.
 func (p *prometheus) wantAlerts() {
 	p.t.Helper()
 	var names []string
 	if err := p.get("/api/v1/label/__name__/values", nil, &names); err != nil {
 		p.t.Fatal(err)
 	}
-	alerts := rulesOf(tree(p.t, rulesFile))
+	alerts := alertRules(parseYAML(p.t, rulesFile))
 	for _, rule := range alerts {
 		expr := field(rule, "expr").Value
 		for _, name := range regexp.MustCompile(`sidelock_\w+`).FindAllString(expr, -1) {
@@ -113,7 +112,7 @@ func (p *prometheus) wantAlerts() {
 			}
 		}
 	}
-	chaos.Until(p.t, within, "every alert to be evaluated", func() error {
+	chaos.Until(p.t, waitTimeout, "every alert to be evaluated", func() error {
 		var rules struct {
 			Groups []struct {
 				Rules []struct{ Name, Health, LastError, State string }
@@ -134,19 +133,18 @@ func (p *prometheus) wantAlerts() {
 	})
 }
 
-// elect has the group elect another Raft leader, while the old one is paused.
-func elect(t *testing.T, g *chaos.Group) {
+// forceElection pauses the Raft leader until the cluster has elected another one.
+func forceElection(t *testing.T, cluster *chaos.Group) {
 	t.Helper()
-	old := g.Leader()
+	old := cluster.Leader()
 	old.Pause()
-	g.Leader()
+	cluster.Leader()
 	old.Resume()
-	g.AwaitReady()
+	cluster.AwaitReady()
 }
 
-// certificates are the arguments with which peers trust each other by certificates, so that there
-// are some that end.
-func certificates(t *testing.T) []string {
+// peerTLSArgs returns the flags for mutual TLS between peers, so that the certificate expiry metrics have data.
+func peerTLSArgs(t *testing.T) []string {
 	t.Helper()
 	ca, dir := testca.New(t), t.TempDir()
 	cert, key := ca.Server(t, func(c *x509.Certificate) {
@@ -156,7 +154,7 @@ func certificates(t *testing.T) []string {
 	var args []string
 	for flag, content := range map[string][]byte{"--peer-tls-ca": ca.PEM(), "--peer-tls-cert": cert, "--peer-tls-key": key} {
 		path := filepath.Join(dir, strings.TrimLeft(flag, "-"))
-		write(t, path, string(content))
+		writeFile(t, path, string(content))
 		args = append(args, flag, path)
 	}
 	return args

@@ -22,7 +22,7 @@ const (
 	configFile    = "../../deploy/prometheus/prometheus.yaml"
 )
 
-func TestPromtoolAcceptsTheAlertsAndTheirCases(t *testing.T) {
+func TestPromtool_AlertRules_PassUnitTests(t *testing.T) {
 	const promtool = "promtool"
 	testenv.Require(t, promtool)
 	for _, args := range [][]string{{"check", "rules", rulesFile}, {"test", "rules", rulesTestFile}} {
@@ -32,23 +32,23 @@ func TestPromtoolAcceptsTheAlertsAndTheirCases(t *testing.T) {
 	}
 }
 
-// TestEachAlertHasACaseInWhichItFires: where none of the rules ever fires, a case fails for each.
-func TestEachAlertHasACaseInWhichItFires(t *testing.T) {
+// If all rules are changed so that they never fire, a promtool test case must fail for each of them.
+func TestAlerts_EachHasFiringTestCase(t *testing.T) {
 	const promtool = "promtool"
 	testenv.Require(t, promtool)
-	tree := tree(t, rulesFile)
-	rules := rulesOf(tree)
+	tree := parseYAML(t, rulesFile)
+	rules := alertRules(tree)
 	for _, rule := range rules {
 		field(rule, "expr").Value = "vector(1) > 1"
 	}
-	silent, err := yaml.Marshal(tree)
+	disabled, err := yaml.Marshal(tree)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, filepath.Base(rulesFile)), string(silent))
+	writeFile(t, filepath.Join(dir, filepath.Base(rulesFile)), string(disabled))
 	cases := filepath.Join(dir, "cases.yaml")
-	write(t, cases, read(t, rulesTestFile))
+	writeFile(t, cases, readFile(t, rulesTestFile))
 	out, err := exec.Command(promtool, "test", "rules", cases).CombinedOutput()
 	if err == nil || len(rules) < 10 {
 		t.Errorf("%d rules that never fire pass their cases\n%s", len(rules), out)
@@ -66,44 +66,44 @@ func TestEachAlertHasACaseInWhichItFires(t *testing.T) {
 	}
 }
 
-func TestPromtoolAcceptsTheConfiguration(t *testing.T) {
+func TestPromtool_Config_IsValid(t *testing.T) {
 	const promtool = "promtool"
 	testenv.Require(t, promtool)
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, filepath.Base(rulesFile)), read(t, rulesFile))
-	// Debian's build does not know Kubernetes. Only where the targets come from is replaced: what is
-	// done to them is checked.
+	writeFile(t, filepath.Join(dir, filepath.Base(rulesFile)), readFile(t, rulesFile))
+	// Debian's build lacks Kubernetes service discovery. Replace only the discovery, so that the relabeling is still
+	// checked.
 	const pods = "    kubernetes_sd_configs:\n      - role: pod\n"
-	config := read(t, configFile)
+	config := readFile(t, configFile)
 	if strings.Count(config, pods) != 1 {
 		t.Fatalf("%s looks for no pods: %q", configFile, pods)
 	}
 	path := filepath.Join(dir, "prometheus.yaml")
-	write(t, path, strings.Replace(config, pods, "    static_configs: []\n", 1))
+	writeFile(t, path, strings.Replace(config, pods, "    static_configs: []\n", 1))
 	if out, err := exec.Command(promtool, "check", "config", path).CombinedOutput(); err != nil {
 		t.Errorf("promtool check config: %v\n%s", err, out)
 	}
 }
 
-func tree(t *testing.T, path string) *yaml.Node {
+func parseYAML(t *testing.T, path string) *yaml.Node {
 	t.Helper()
 	tree := &yaml.Node{}
-	if err := yaml.Unmarshal([]byte(read(t, path)), tree); err != nil {
+	if err := yaml.Unmarshal([]byte(readFile(t, path)), tree); err != nil {
 		t.Fatal(err)
 	}
 	return tree
 }
 
-// rulesOf are the alerts in a file of rules, which has one group.
-func rulesOf(tree *yaml.Node) []*yaml.Node {
+// alertRules returns the alerts in a rules file that has a single rule group.
+func alertRules(tree *yaml.Node) []*yaml.Node {
 	return field(field(tree.Content[0], "groups").Content[0], "rules").Content
 }
 
-// field is the value of a key; a node without a value if there is none.
-func field(of *yaml.Node, key string) *yaml.Node {
-	for i := 0; i+1 < len(of.Content); i += 2 {
-		if of.Content[i].Value == key {
-			return of.Content[i+1]
+// field returns the value of a key in a YAML mapping, or an empty node if the key is absent.
+func field(node *yaml.Node, key string) *yaml.Node {
+	for i := 0; i+1 < len(node.Content); i += 2 {
+		if node.Content[i].Value == key {
+			return node.Content[i+1]
 		}
 	}
 	return &yaml.Node{}

@@ -15,19 +15,19 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// prometheus is a server of the test's own.
+// prometheus is a Prometheus server started for one test.
 type prometheus struct {
-	t    *testing.T
-	base string // URL
+	t       *testing.T
+	baseURL string
 }
 
-// startPrometheus scrapes a group, several times a second, with the alerts loaded. The kernel
-// chooses all ports.
-func startPrometheus(t *testing.T, g *chaos.Group, program string) *prometheus {
+// startPrometheus starts a server that scrapes the cluster several times a second and evaluates the alerts. The
+// kernel chooses all ports.
+func startPrometheus(t *testing.T, cluster *chaos.Group, program string) *prometheus {
 	t.Helper()
 	var targets []string
-	for _, n := range g.Nodes {
-		targets = append(targets, logged(t, n.Name, func() string { return n.Log() },
+	for _, n := range cluster.Nodes {
+		targets = append(targets, awaitLogMatch(t, n.Name, func() string { return n.Log() },
 			`msg="serving probes and metrics" addr=(\S+)`))
 	}
 	rules, err := filepath.Abs(rulesFile)
@@ -36,22 +36,22 @@ func startPrometheus(t *testing.T, g *chaos.Group, program string) *prometheus {
 	}
 	dir := t.TempDir()
 	config := filepath.Join(dir, "prometheus.yaml")
-	write(t, config, fmt.Sprintf(`
+	writeFile(t, config, fmt.Sprintf(`
 global: {scrape_interval: 250ms, evaluation_interval: 1s}
 rule_files: [%q]
 scrape_configs: [{job_name: sidelock, static_configs: [{targets: [%s]}]}]
 `, rules, strings.Join(targets, ", ")))
-	log := g.Beside(program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"),
+	log := cluster.Beside(program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"),
 		"--web.listen-address", "127.0.0.1:0")
-	address := logged(t, "Prometheus", func() string { return read(t, log) }, `msg="Listening on" address=(\S+)`)
+	address := awaitLogMatch(t, "Prometheus", func() string { return readFile(t, log) }, `msg="Listening on" address=(\S+)`)
 	return &prometheus{t, "http://" + address}
 }
 
-// logged waits for a line in a log, and returns the part of it in parentheses.
-func logged(t *testing.T, who string, log func() string, line string) (part string) {
+// awaitLogMatch waits until a log matches the regular expression line, and returns its first submatch.
+func awaitLogMatch(t *testing.T, who string, log func() string, line string) (part string) {
 	t.Helper()
 	pattern := regexp.MustCompile(line)
-	chaos.Until(t, within, who+" to log "+line, func() error {
+	chaos.Until(t, waitTimeout, who+" to log "+line, func() error {
 		m := pattern.FindStringSubmatch(log())
 		if m == nil {
 			return fmt.Errorf("the log is\n%s", log())
@@ -62,8 +62,8 @@ func logged(t *testing.T, who string, log func() string, line string) (part stri
 	return part
 }
 
-// finds returns nil if a query has a result, and one that is a number.
-func (p *prometheus) finds(query string) error {
+// checkHasData returns an error unless the query has a result other than NaN.
+func (p *prometheus) checkHasData(query string) error {
 	var found struct {
 		Result []struct{ Value [2]any }
 	}
@@ -78,27 +78,27 @@ func (p *prometheus) finds(query string) error {
 	return fmt.Errorf("no data for %s: %v", query, found.Result)
 }
 
-// get asks the API. What Prometheus calls wrong fails the test at once; that it cannot be reached
-// may pass.
+// get sends a request to the Prometheus API. A bad request fails the test immediately. Other errors are returned,
+// because they may be transient.
 func (p *prometheus) get(path string, form url.Values, into any) error {
 	p.t.Helper()
-	resp, err := http.Get(p.base + path + "?" + form.Encode())
+	resp, err := http.Get(p.baseURL + path + "?" + form.Encode())
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	var answer struct {
+	var body struct {
 		Status, Error string
 		Data          json.RawMessage
 	}
-	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(&body); err != nil {
 		return err
 	}
-	if answer.Status != "success" {
+	if body.Status != "success" {
 		if resp.StatusCode == http.StatusBadRequest {
-			p.t.Fatalf("%s %v: %s", path, form, answer.Error)
+			p.t.Fatalf("%s %v: %s", path, form, body.Error)
 		}
-		return fmt.Errorf("%s: %s", resp.Status, answer.Error)
+		return fmt.Errorf("%s: %s", resp.Status, body.Error)
 	}
-	return json.Unmarshal(answer.Data, into)
+	return json.Unmarshal(body.Data, into)
 }

@@ -1,18 +1,18 @@
 package mutants
 
-// Bugs in what sidecars say of their group, and of lost data.
+// Bugs in the reporting of cluster health and data loss.
 var healthBugs = []mutant{
-	{"status: a dead voter delays the others", "raftnode/status.go", "n.hasCaughtUp() {\n", "n.hasCaughtUp() && !slices.ContainsFunc(n.sidecars(), func(s peers.Sidecar) bool { return !n.member(s).Healthy }) {\n", "./raftnode", "TestReady_"},
-	{"status: a rolling update waits for a voter that was dead before", "raftnode/status.go", "m.LastContact >= 0 && m.LastContact < up", "m.LastContact < up || !m.Healthy", "./raftnode", "TestMissedSince_"},
-	{"status: a voter that the log does not reach is never ready", "raftnode/internal/forward/relay.go", "c.cfg.Peers.View().Judge(c.cfg.Peers.Self.ID) == peers.Well", "peers.Well == \"\"", "./raftnode", "TestVerdict_LogTooSlowWithout"},
-	{"status: a disk that hangs looks like a closed port", "raftnode/status.go", "	if n.diskHangs() {", "	if false {", "./raftnode", "TestStatus_DiskHangs"},
-	{"status: troubles stay on their machine", "raftnode/internal/forward/ping.go", "table.Pinged(h, p.Leaving, p.Log, p.Condition)", "table.Pinged(h, p.Leaving, p.Log, peer.Condition{})", "./raftnode", "TestDataDirectory_"},
-	{"status: all voters without a directory leave at once", "raftnode/internal/membership/health.go", "		case lost && voter == \"\":\n			voter = one.ID\n", "		case lost:\n			ids = append(ids, one.ID)\n", "./raftnode", "TestDataDirectory_"},
-	{"status: a probe ends the refusal by another group", "internal/peer/fault.go", "k != KindProbe || old.Refusal == \"\" || old.ofProbe", "k != \"\" || old.ofProbe", "./internal/peer", "TestPortFault_"},
-	{"status: lost disks look like sidecars that are down", "raftnode/status.go", "s.DataLost || !m.Healthy && n.peers.HasReturnedAnew(s.ID, s.Name)", "s.DataLost", "./raftnode", "TestDisksLost_"},
-	{"status: a member that stopped in order is a fault", "raftnode/node.go", "		n.announceEnd(ctx)\n", "", "./raftnode", "TestHealth_"},
-	{"status: a certificate that has ended is only noted", "raftnode/status.go", "trouble, notice := n.deps.Certificates()", "notice, trouble := n.deps.Certificates()", "./raftnode", "CertificateEnds"},
-	{"status: the exit code ignores how many may fail", "raftnode/internal/health/census.go", "	return v.tolerance == 0 && (", "	return v.tolerance < 0 && (", "./raftnode/internal/health", "TestOf_"},
-	{"status: a group that has lost a voter for good is healthy", "raftnode/internal/health/census.go", "v.voters < min(g.Voters, g.Founders) || v.isGrowing(g)", "v.isGrowing(g)", "./raftnode", "TestDataDirectory_One"},
-	{"status: a member that had to stop was stopped in order", "raftnode/internal/health/census.go", "	case m.Failure != \"\":\n		return m.Name + \" had to stop: \" + m.Failure\n", "", "./raftnode/internal/health", "TestOf_"},
+	{"status: a dead voter delays the others", "raftnode/status.go", "n.hasCaughtUp() {\n", "n.hasCaughtUp() && !slices.ContainsFunc(n.knownNodes(), func(s peers.Node) bool { return !n.memberStatus(s).Healthy }) {\n", "./raftnode", "TestReady_"},
+	{"status: a rolling update waits for a voter that was dead before", "raftnode/status.go", "m.LastContact >= 0 && m.LastContact < uptime", "m.LastContact < uptime || !m.Healthy", "./raftnode", "TestDescribeMissingVoter_CountsVotersAliveAtStartup"},
+	{"status: a voter that the log does not reach is never ready", "raftnode/internal/forward/relay.go", "c.cfg.Peers.View().HealthOf(c.cfg.Peers.Self.ID) == peers.Healthy", "peers.Healthy == \"\"", "./raftnode", "TestLaggingVoter_NoReplacement_AllStayReady"},
+	{"status: a disk that hangs looks like a closed port", "raftnode/status.go", "\tif n.isDiskStalled() {", "	if false {", "./raftnode", "TestStatus_DiskHangs"},
+	{"status: troubles stay on their machine", "raftnode/internal/forward/ping.go", "table.Pinged(h, p.Leaving, p.Log, p.NodeStatus)", "table.Pinged(h, p.Leaving, p.Log, peer.NodeStatus{})", "./raftnode", "TestDataDirectory_"},
+	{"status: all voters without a directory leave at once", "raftnode/internal/membership/health.go", "\t\tcase lost && voter == \"\":\n\t\t\tvoter = server.ID\n", "\t\tcase lost:\n\t\t\tids = append(ids, server.ID)\n", "./raftnode", "TestDataDirectory_"},
+	{"status: a probe ends the refusal by another group", "internal/peer/dial_status.go", "k != KindProbe || old.Rejection == \"\" || old.fromProbe", "k != \"\" || old.fromProbe", "./internal/peer", "TestDialStatus_ProbeSucceedsAfterRejection_KeepsRejection"},
+	{"status: lost disks look like sidecars that are down", "raftnode/status.go", "s.DataLost || !m.Healthy && n.peers.RejoinedWithNewID(s.ID, s.Name)", "s.DataLost", "./raftnode", "TestDisksLost_"},
+	{"status: a member that stopped in order is a fault", "raftnode/node.go", "\t\tn.announceShutdown(ctx)\n", "", "./raftnode", "TestHealth_"},
+	{"status: a certificate that has ended is only noted", "raftnode/status.go", "alarm, warning := n.deps.Certificates()", "warning, alarm := n.deps.Certificates()", "./raftnode", "TestStatus_CertificateExpires_WarnsThenRaisesAlarm"},
+	{"status: the exit code ignores how many may fail", "raftnode/internal/health/member_summary.go", "\treturn s.tolerance == 0 && (", "\treturn s.tolerance < 0 && (", "./raftnode/internal/health", "TestEvaluate_"},
+	{"status: a group that has lost a voter for good is healthy", "raftnode/internal/health/member_summary.go", "s.voters < min(in.MaxVoters, in.BootstrapExpect) || s.promotionPending(in)", "s.promotionPending(in)", "./raftnode", "TestDataDirectory_One"},
+	{"status: a member that had to stop was stopped in order", "raftnode/internal/health/member_summary.go", "	case m.Failure != \"\":\n		return m.Name + \" had to stop: \" + m.Failure\n", "", "./raftnode/internal/health", "TestEvaluate_"},
 }

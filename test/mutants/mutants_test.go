@@ -7,20 +7,20 @@ import (
 	"testing"
 )
 
-// mutant is one seeded bug: in File, the one place that reads Old reads New.
+// mutant is a deliberate bug. It replaces the only occurrence of Old in File with New.
 type mutant struct {
 	Name string
-	File string // from the module's root
+	File string // relative to the module root
 	Old  string
 	New  string
-	Pkg  string // whose tests must catch it
-	Run  string // the pattern of the tests that do
+	Pkg  string // the package whose tests must catch it
+	Run  string // the -run pattern of those tests
 }
 
 const root = "../.."
 
-// plant returns the source of File with the seeded bug in it.
-func (m *mutant) plant(t *testing.T, source string) string {
+// apply returns source with the mutation applied.
+func (m *mutant) apply(t *testing.T, source string) string {
 	t.Helper()
 	if n := strings.Count(source, m.Old); n != 1 {
 		t.Fatalf("%s has %d places that read %q; a seeded bug needs exactly one", m.File, n, m.Old)
@@ -37,13 +37,13 @@ func (m *mutant) source(t *testing.T) string {
 	return string(b)
 }
 
-func TestEverySeededBugFitsTheCode(t *testing.T) {
+func TestTable_MutantsApplyToSource(t *testing.T) {
 	names := map[string]bool{}
 	for _, m := range table {
 		if names[m.Name] {
 			t.Errorf("two seeded bugs are called %q", m.Name)
 		}
 		names[m.Name] = true
-		t.Run(strings.ReplaceAll(m.Name, " ", "-"), func(t *testing.T) { m.plant(t, m.source(t)) })
+		t.Run(strings.ReplaceAll(m.Name, " ", "-"), func(t *testing.T) { m.apply(t, m.source(t)) })
 	}
 }

@@ -37,8 +37,8 @@ func (m *mutant) mustBeCaught(t *testing.T) {
 	}
 }
 
-// overlay returns an environment in which the go command builds the module with seeded bugs. The
-// programs that tests build have the bugs too.
+// overlay returns an environment in which the go command builds the module with the given mutants. It also applies to
+// programs that the tests build.
 func overlay(t *testing.T, bugs ...*mutant) []string {
 	t.Helper()
 	dir, sources, replace := t.TempDir(), map[string]string{}, map[string]string{}
@@ -46,7 +46,7 @@ func overlay(t *testing.T, bugs ...*mutant) []string {
 		if sources[m.File] == "" {
 			sources[m.File] = m.source(t)
 		}
-		sources[m.File] = m.plant(t, sources[m.File])
+		sources[m.File] = m.apply(t, sources[m.File])
 	}
 	for file, source := range sources {
 		mutated := filepath.Join(dir, strings.ReplaceAll(file, "/", "-"))
@@ -70,8 +70,8 @@ func overlay(t *testing.T, bugs ...*mutant) []string {
 	return append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+list)
 }
 
-// testWithBugs builds the tests of pkg with seeded bugs, and runs them with these flags. It returns
-// their output, and an error if a test failed.
+// testWithBugs builds the tests of pkg with the given mutants and runs them with flags. It returns their output, and
+// an error if a test failed.
 func testWithBugs(t *testing.T, pkg string, bugs []*mutant, flags ...string) (string, error) {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "bugs.test")
@@ -87,24 +87,23 @@ func testWithBugs(t *testing.T, pkg string, bugs []*mutant, flags ...string) (st
 	return string(out), err
 }
 
-var searchWithin = flag.Duration("search", 15*time.Minute, "how long the random search may take to find each mutant")
+var searchTimeout = flag.Duration("search", 15*time.Minute, "how long the random search may take to find each mutant")
 
-// TestSearch_SeededBug_IsFound logs how long the random search of package raftnode needs to find
-// each mutant in searched.
-func TestSearch_SeededBug_IsFound(t *testing.T) {
-	for _, names := range searched {
+// TestSearch_FindsMutant logs how long the simulation in package raftnode needs to find each of simulationMutants.
+func TestSearch_FindsMutant(t *testing.T) {
+	for _, names := range simulationMutants {
 		bugs := mutantsNamed(t, names)
-		t.Run(strings.ReplaceAll(names[0], " ", "-"), func(t *testing.T) { mustBeFound(t, bugs, *searchWithin) })
+		t.Run(strings.ReplaceAll(names[0], " ", "-"), func(t *testing.T) { mustBeFound(t, bugs, *searchTimeout) })
 	}
 }
 
-// failure is a line in which a test says what is wrong.
-var failure = regexp.MustCompile(`(?m)^\s+\w+_test\.go:\d+: .*$|^panic: .*$`)
+// failureLine matches a test failure or a panic.
+var failureLine = regexp.MustCompile(`(?m)^\s+\w+_test\.go:\d+: .*$|^panic: .*$`)
 
-// repeat is the line with the seed of a failed history.
-var repeat = regexp.MustCompile(`seed \d+; repeat it with.*`)
+// seedLine matches the line that reports the seed of a failed simulation.
+var seedLine = regexp.MustCompile(`seed \d+; repeat it with.*`)
 
-// mustBeFound runs the search with the bugs until it fails. Each run has other histories.
+// mustBeFound runs the simulation with the mutants until it fails. Each run uses different seeds.
 func mustBeFound(t *testing.T, bugs []*mutant, within time.Duration) {
 	begin := time.Now()
 	out, err := testWithBugs(t, "./raftnode", bugs, "-test.run=^TestSearch$",
@@ -113,6 +112,6 @@ func mustBeFound(t *testing.T, bugs []*mutant, within time.Duration) {
 	if err == nil {
 		t.Fatalf("not found within %v", within)
 	}
-	t.Logf("found after %v: %.200s\n%s", time.Since(begin).Round(time.Second), strings.TrimSpace(failure.FindString(out)),
-		repeat.FindString(out))
+	t.Logf("found after %v: %.200s\n%s", time.Since(begin).Round(time.Second), strings.TrimSpace(failureLine.FindString(out)),
+		seedLine.FindString(out))
 }

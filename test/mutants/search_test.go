@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// searched names the seeded bugs that TestSearch of package raftnode finds from scratch. Where another
-// layer of defence hides a bug, the entry names the seeded bug that removes that layer too.
-var searched = [][]string{
+// simulationMutants lists the mutants that TestSearch in package raftnode finds without a known seed. Where a second
+// layer of defense hides a bug, the entry also names the mutant that removes that layer.
+var simulationMutants = [][]string{
 	{"guard 17: what is committed is compared again"},
 	{"guard 18: votes go by the voter's own configuration"},
 	{"guard 18: pre-votes go by the voter's own configuration"},
@@ -43,7 +43,7 @@ func mutantsNamed(t *testing.T, names []string) (bugs []*mutant) {
 }
 
 func TestSearched_NamesExistingMutants(t *testing.T) {
-	for _, names := range searched {
+	for _, names := range simulationMutants {
 		mutantsNamed(t, names)
 	}
 }

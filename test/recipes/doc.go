@@ -1,13 +1,12 @@
-// Package recipes runs the programs in examples/, and what the documentation shows of them, of the
-// tour and of streams. It is tests alone.
+// Package recipes runs the programs in examples/ and the shell sessions shown in the documentation. It contains only
+// tests.
 //
-// A block of a page that begins with "```console live" is a terminal: a bash gets what follows "$
-// ", and the lines that follow must come out, in this order, from it or from what it runs in the
-// background ([terminal]). Each terminal has a copy of examples/. All terminals of a page share a
-// group of three sidecars; the page's ports and data directory lead to theirs. match_test.go says
-// what may differ between the page and the output. faults_test.go and ends_test.go add faults that
-// a page cannot show.
+// Each Markdown block that starts with "```console live" runs in a [terminal]: the text after "$ " is passed to bash,
+// and the command or its background jobs must print the lines that follow, in order. Every terminal has its own copy
+// of examples/. The terminals of a page share a three-node cluster, to which the page's ports and data directory are
+// mapped. match_test.go defines how the output may differ from the page. faults_test.go and scripts_test.go inject
+// faults that a page cannot show.
 //
-// The tests that run commands have the build tag e2e. They need bash, curl, jq, python3, setpriv, setsid, timeout and PostgreSQL's programs. Those of the
-// clients need node and java.
+// The tests that run commands have the build tag e2e. They need bash, curl, jq, python3, setpriv, setsid, timeout and
+// PostgreSQL. The tests of the client examples also need node and java.
 package recipes

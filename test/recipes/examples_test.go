@@ -23,12 +23,12 @@ const (
 
 var lockURL = regexp.MustCompile(`/v1/(?:locks|values)/([\w-]+)`)
 
-// uses tells whether a command names a program or a file.
+// uses reports whether any command of the block mentions name.
 func (b block) uses(name string) bool {
 	return slices.ContainsFunc(b.steps, func(s step) bool { return strings.Contains(s.command, name) })
 }
 
-// readExamples returns the text of each file in examples/ by its name.
+// readExamples returns the contents of the files in examples/, keyed by name.
 func readExamples(t *testing.T) map[string]string {
 	t.Helper()
 	entries, err := os.ReadDir(examples)
@@ -44,8 +44,8 @@ func readExamples(t *testing.T) map[string]string {
 
 var nameOnPage = regexp.MustCompile(`(?:v1/(?:locks|elections)/|--lock |with-lock\.sh |sidelock elect )([a-z]+)`)
 
-// A reader tries one page after the other on one group. A lock of the page before may be taken yet.
-func TestPages_ReadInTurn_HaveNamesOfTheirOwn(t *testing.T) {
+// A reader may try the pages in sequence on one cluster, where a lock from an earlier page may still be held.
+func TestPages_UseDistinctResourceNames(t *testing.T) {
 	t.Parallel()
 	usedBy := map[string]string{}
 	for _, page := range []string{"README.md", tourPage, recipesPage} {
@@ -62,8 +62,7 @@ func TestPages_ReadInTurn_HaveNamesOfTheirOwn(t *testing.T) {
 	}
 }
 
-// TestExamples_EachFile_IsRun also demands the two lines that say what an example does and how to
-// run it.
+// TestExamples_EachFile_IsRun also requires the two header lines that describe an example and how to run it.
 func TestExamples_EachFile_IsRun(t *testing.T) {
 	blocks := slices.Concat(readPage(t, recipesPage).blocks, readPage(t, fencingPage).blocks)
 	for name, text := range readExamples(t) {
@@ -71,18 +70,18 @@ func TestExamples_EachFile_IsRun(t *testing.T) {
 			!strings.HasPrefix(strings.ToLower(name), "shop.") && name != "lock.sh" && name != "spread.sh" {
 			t.Errorf("no test runs %s", name)
 		}
-		if !header.MatchString(text) {
+		if !exampleHeader.MatchString(text) {
 			t.Errorf("%s does not begin with a line that says what it does, and a line that begins with Run:", name)
 		}
 	}
 }
 
-var header = regexp.MustCompile(`^(#!.*\n)?(#|//|--) [A-Z].*\.\n(#|//|--) Run: .*\n`)
+var exampleHeader = regexp.MustCompile(`^(#!.*\n)?(#|//|--) [A-Z].*\.\n(#|//|--) Run: .*\n`)
 
 var indent = regexp.MustCompile(`(?m)^ +`)
 
-// TestPages_Snippet_IsPartOfAnExample finds code that no test runs. test/chaos runs the other
-// terminals of the page on the API, and httpapi/keys reads its file of keys.
+// TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API page's other
+// console blocks are run by test/chaos, and its key file is parsed by the tests of httpapi/keys.
 func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	texts := slices.Collect(maps.Values(readExamples(t)))
 	for path, elsewhere := range map[string][]string{
@@ -92,16 +91,15 @@ func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 			part := func(text string) bool {
 				return strings.Contains(indent.ReplaceAllString(text, ""), indent.ReplaceAllString(strings.TrimSpace(s.text), ""))
 			}
-			if !slices.Contains(elsewhere, s.first) && !slices.ContainsFunc(texts, part) {
+			if !slices.Contains(elsewhere, s.fence) && !slices.ContainsFunc(texts, part) {
 				t.Errorf("%s: no file in examples/ contains\n%s", path, s.text)
 			}
 		}
 	}
 }
 
-// TestScriptsAskTheUsualPort looks at what the other tests cannot see, for they give each script
-// its sidecar's address.
-func TestScriptsAskTheUsualPort(t *testing.T) {
+// The other tests cannot check the default address, because they always set SIDELOCK_SERVER.
+func TestScripts_NoServerSet_UseDefaultPort(t *testing.T) {
 	usual := regexp.MustCompile(
 		`SIDELOCK_SERVER"?\)?(:-|, | \?\? )"?http://localhost:5625[}"]|client.New\(""`)
 	for name, text := range readExamples(t) {
@@ -111,8 +109,8 @@ func TestScriptsAskTheUsualPort(t *testing.T) {
 	}
 }
 
-// TestFencingPage_Fence_IsTheExample compares the page with the file that the recipe runs.
-func TestFencingPage_Fence_IsTheExample(t *testing.T) {
+// TestFencingPage_SQL_MatchesExampleFile compares the page with the file that the recipe runs.
+func TestFencingPage_SQL_MatchesExampleFile(t *testing.T) {
 	_, after, _ := strings.Cut(readText(t, "docs/fencing.md"), "```sql\n")
 	page, _, _ := strings.Cut(after, "```")
 	if example := readText(t, "examples/fence.sql"); page == "" || !strings.HasSuffix(example, page) {
@@ -120,9 +118,9 @@ func TestFencingPage_Fence_IsTheExample(t *testing.T) {
 	}
 }
 
-// Bash 5.2 can fail to run a trap that comes while it reads a $(command): "unexpected EOF while
-// looking for matching `)'". The program would then neither stop nor release. Only $(mktemp) before
-// the traps and $(jobs) within one are left.
+// Bash 5.2 can fail to run a trap whose signal arrives while it parses a $(command): "unexpected EOF while looking
+// for matching `)'". The script would then neither stop nor release its lock. The only exceptions are $(mktemp),
+// which precedes the traps, and $(jobs), which is inside one.
 func TestBashProgram_WithTraps_HasNoCommandSubstitution(t *testing.T) {
 	for line := range strings.Lines(readText(t, "examples/lock.sh")) {
 		code, _, _ := strings.Cut(line, "#")

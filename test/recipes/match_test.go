@@ -9,41 +9,41 @@ import (
 	"testing"
 )
 
-// bindings are what values of the page stand for: its tokens and lease IDs for those that really
-// came, from their first appearance on, and its indexes and IDs of events for those that came last.
+// bindings maps the sample values on a page to actual ones. Tokens and lease IDs are bound when they first appear,
+// whereas indexes and event IDs map to the most recent actual value.
 type bindings struct {
-	leases map[string]string
-	tokens map[uint64]uint64
-	places map[string]string // index=913, or 913.1
+	leases  map[string]string
+	tokens  map[uint64]uint64
+	cursors map[string]string // index=913, or 913.1
 }
 
 func newBindings() *bindings {
-	return &bindings{leases: map[string]string{}, tokens: map[uint64]uint64{}, places: map[string]string{}}
+	return &bindings{leases: map[string]string{}, tokens: map[uint64]uint64{}, cursors: map[string]string{}}
 }
 
 func (b *bindings) clone() *bindings {
-	return &bindings{maps.Clone(b.leases), maps.Clone(b.tokens), maps.Clone(b.places)}
+	return &bindings{maps.Clone(b.leases), maps.Clone(b.tokens), maps.Clone(b.cursors)}
 }
 
-// real puts the real values into a command of the page.
-func (b *bindings) real(command string) string {
+// substitute replaces the sample values in a command with the actual ones.
+func (b *bindings) substitute(command string) string {
 	for page, real := range b.leases {
 		command = strings.ReplaceAll(command, page, real)
 	}
 	for page, real := range b.tokens {
 		command = strings.ReplaceAll(command, fmt.Sprint(page), fmt.Sprint(real))
 	}
-	for page, real := range b.places {
+	for page, real := range b.cursors {
 		command = regexp.MustCompile(`\b`+regexp.QuoteMeta(page)+`\b`).ReplaceAllLiteralString(command, real)
 	}
 	return command
 }
 
-const roughly = 5000 // ms by which times may differ
+const durationToleranceMs = 5000 // allowed difference between durations
 
-// pieces are what is not compared letter by letter, and what may come in their place. A piece in
-// brackets is looked at further.
-var pieces = []struct{ page, came string }{
+// variableParts lists the patterns on a page that are not compared literally, each with the pattern that the actual
+// output must match instead. Captured groups are checked further by bind.
+var variableParts = []struct{ page, came string }{
 	{`…`, `.*?`},
 	{`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z`, `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z`},
 	{`\bsl_[A-Z0-9]{26}\b`, `(sl_[A-Z0-9]{26})`},
@@ -54,28 +54,28 @@ var pieces = []struct{ page, came string }{
 	{`"[a-z_]+_ms":\d+`, `("[a-z_]+_ms":\d+)`},
 }
 
-var anyPiece = func() *regexp.Regexp {
+var anyVariablePart = func() *regexp.Regexp {
 	var all []string
-	for _, p := range pieces {
+	for _, p := range variableParts {
 		all = append(all, p.page)
 	}
 	return regexp.MustCompile(strings.Join(all, "|"))
 }()
 
-// match compares one line.
-func (b *bindings) match(page, came string) error {
-	page = compact(page)
+// match compares a line on the page with a line of output, and records new bindings if they match.
+func (b *bindings) match(page, got string) error {
+	page = compactJSON(page)
 	var pattern strings.Builder
-	var watched []string
+	var captured []string
 	at := 0
-	for _, span := range anyPiece.FindAllStringIndex(page, -1) {
+	for _, span := range anyVariablePart.FindAllStringIndex(page, -1) {
 		pattern.WriteString(regexp.QuoteMeta(page[at:span[0]]))
 		piece := page[span[0]:span[1]]
-		for _, p := range pieces {
+		for _, p := range variableParts {
 			if regexp.MustCompile(`^(?:` + p.page + `)$`).MatchString(piece) {
 				pattern.WriteString(p.came)
 				if strings.HasPrefix(p.came, "(") {
-					watched = append(watched, piece)
+					captured = append(captured, piece)
 				}
 				break
 			}
@@ -83,12 +83,12 @@ func (b *bindings) match(page, came string) error {
 		at = span[1]
 	}
 	pattern.WriteString(regexp.QuoteMeta(page[at:]))
-	found := regexp.MustCompile(`^` + pattern.String() + `$`).FindStringSubmatch(came)
+	found := regexp.MustCompile(`^` + pattern.String() + `$`).FindStringSubmatch(got)
 	if found == nil {
 		return fmt.Errorf("the page has %s", page)
 	}
 	trial := b.clone()
-	for i, piece := range watched {
+	for i, piece := range captured {
 		if err := trial.bind(piece, found[i+1]); err != nil {
 			return err
 		}
@@ -97,27 +97,27 @@ func (b *bindings) match(page, came string) error {
 	return nil
 }
 
-func (b *bindings) bind(page, came string) error {
+func (b *bindings) bind(page, got string) error {
 	switch {
 	case strings.HasPrefix(page, "sl_"):
 		for p, r := range b.leases {
-			if (p == page) != (r == came) {
-				return fmt.Errorf("lease %s is %s on the page, which was %s before", came, page, r)
+			if (p == page) != (r == got) {
+				return fmt.Errorf("lease %s is %s on the page, which was %s before", got, page, r)
 			}
 		}
-		b.leases[page] = came
+		b.leases[page] = got
 		return nil
 	case strings.HasPrefix(page, `"index":`):
-		b.places["index="+page[len(`"index":`):]] = "index=" + came[len(`"index":`):]
+		b.cursors["index="+page[len(`"index":`):]] = "index=" + got[len(`"index":`):]
 		return nil
 	case strings.HasPrefix(page, `"id":`):
-		b.places[strings.Trim(page[len(`"id":`):], `"`)] = strings.Trim(came[len(`"id":`):], `"`)
+		b.cursors[strings.Trim(page[len(`"id":`):], `"`)] = strings.Trim(got[len(`"id":`):], `"`)
 		return nil
 	case strings.HasPrefix(page, `"`):
-		return sameTime(page, came)
+		return compareDurations(page, got)
 	}
-	p, r := mustParse(page), mustParse(came)
-	for p2, r2 := range b.tokens { // what rises on the page rises in the group
+	p, r := mustParse(page), mustParse(got)
+	for p2, r2 := range b.tokens { // actual tokens must be ordered like those on the page
 		if (p2 == p) != (r2 == r) || (p2 < p) != (r2 < r) {
 			return fmt.Errorf("token %d is %d on the page, where %d stands for %d", r, p, p2, r2)
 		}
@@ -126,18 +126,19 @@ func (b *bindings) bind(page, came string) error {
 	return nil
 }
 
-// sameTime compares two members whose name ends in _ms: a TTL exactly, all others roughly.
-func sameTime(page, came string) error {
+// compareDurations compares two JSON members whose names end in _ms. A TTL must match exactly, and other durations
+// approximately.
+func compareDurations(page, got string) error {
 	key, value, _ := strings.Cut(page, ":")
-	key2, value2, _ := strings.Cut(came, ":")
+	key2, value2, _ := strings.Cut(got, ":")
 	p, r := mustParse(value), mustParse(value2)
-	if key != key2 || max(p, r)-min(p, r) >= roughly || key == `"ttl_ms"` && p != r {
-		return fmt.Errorf("%s, on the page %s", came, page)
+	if key != key2 || max(p, r)-min(p, r) >= durationToleranceMs || key == `"ttl_ms"` && p != r {
+		return fmt.Errorf("%s, on the page %s", got, page)
 	}
 	return nil
 }
 
-// mustParse reads what a pattern has found to be digits.
+// mustParse parses a string that is known to consist of digits.
 func mustParse(digits string) uint64 {
 	n, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil {
@@ -146,8 +147,8 @@ func mustParse(digits string) uint64 {
 	return n
 }
 
-// compact takes the blanks out of JSON, as sidelock writes it.
-func compact(line string) string {
+// compactJSON removes insignificant spaces from a line of JSON, to match sidelock's output.
+func compactJSON(line string) string {
 	prefix := ""
 	if rest, ok := strings.CutPrefix(line, "data: "); ok {
 		prefix, line = "data: ", rest
@@ -156,7 +157,7 @@ func compact(line string) string {
 		return prefix + line
 	}
 	var b strings.Builder
-	for part, text := range alternate(line) {
+	for part, text := range splitQuoted(line) {
 		if !text {
 			part = strings.ReplaceAll(part, " ", "")
 		}
@@ -165,7 +166,7 @@ func compact(line string) string {
 	return prefix + b.String()
 }
 
-func TestLinesAreComparedStrictly(t *testing.T) {
+func TestBindings_Match_IsStrict(t *testing.T) {
 	for _, c := range []struct {
 		page, came string
 		ok         bool

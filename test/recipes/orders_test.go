@@ -12,13 +12,13 @@ import (
 // write then comes between the read and the write of the next holder.
 func TestProcessOrder_HolderPaused_OneWorkerFinishes(t *testing.T) {
 	t.Parallel()
-	x := open(t, chaos.Start(t, 1), startPostgres(t)...)
-	x.do(`psql -X -q -c "CREATE TABLE orders (id int, state text DEFAULT 'open', token bigint NOT NULL DEFAULT 0)" ` +
+	term := openTerminal(t, chaos.Start(t, 1), startPostgres(t)...)
+	term.do(`psql -X -q -c "CREATE TABLE orders (id int, state text DEFAULT 'open', token bigint NOT NULL DEFAULT 0)" ` +
 		`-c 'INSERT INTO orders VALUES (17)'`)
-	x.do(`token() { curl -sS -d ttl=1s -d wait=30s "$SIDELOCK_SERVER/v1/locks/order-17" | jq .token; }`)
-	x.do(`pay() { exec ./process-order.sh 17 sh -c 'echo "paying $0"; kill -STOP $PPID'; }`)
-	x.do("FENCING_TOKEN=$(token) pay & first=$!", "paying order-17")
-	x.do("FENCING_TOKEN=$(token) pay & second=$!", "paying order-17")
-	x.do("kill -CONT $first; wait $first", "order 17: a later holder has it")
-	x.do("kill -CONT $second; wait $second", "order 17: done")
+	term.do(`token() { curl -sS -d ttl=1s -d wait=30s "$SIDELOCK_SERVER/v1/locks/order-17" | jq .token; }`)
+	term.do(`pay() { exec ./process-order.sh 17 sh -c 'echo "paying $0"; kill -STOP $PPID'; }`)
+	term.do("FENCING_TOKEN=$(token) pay & first=$!", "paying order-17")
+	term.do("FENCING_TOKEN=$(token) pay & second=$!", "paying order-17")
+	term.do("kill -CONT $first; wait $first", "order 17: a later holder has it")
+	term.do("kill -CONT $second; wait $second", "order 17: done")
 }

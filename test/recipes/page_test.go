@@ -9,17 +9,17 @@ import (
 	"testing"
 )
 
-// page is what one page of the documentation has for these tests.
+// page holds the code blocks of a documentation page.
 type page struct {
 	path     string
 	blocks   []block
 	snippets []snippet
 }
 
-// snippet is a block that is no terminal.
-type snippet struct{ first, text string }
+// snippet is a code block that is not run in a terminal.
+type snippet struct{ fence, text string }
 
-// block is one terminal.
+// block is a shell session that runs in one terminal.
 type block struct {
 	title string // the heading above it
 	at    string // page and line
@@ -28,12 +28,12 @@ type block struct {
 
 func (b block) name() string { return b.title }
 
-// step is a command and what the page shows to come out until the next one.
+// step is a command and the output that the page shows before the next command.
 type step struct {
 	at      string // page and line
 	command string
-	status  string   // of the answer to a curl; "" says nothing
-	want    []string // lines; JSON that the page breaks up is one
+	status  string   // expected HTTP status of a curl command, if shown
+	want    []string // expected lines; wrapped JSON is joined into one
 }
 
 var statusAtEnd = regexp.MustCompile(`\b\d{3}$`)
@@ -69,7 +69,7 @@ func parsePage(path, text string) (page, error) {
 		case inside == "snippet":
 			p.snippets[len(p.snippets)-1].text += line + "\n"
 		case inside == "terminal":
-			if err := p.blocks[len(p.blocks)-1].add(at, line); err != nil {
+			if err := p.blocks[len(p.blocks)-1].addLine(at, line); err != nil {
 				return p, err
 			}
 		case line == terminalBlock:
@@ -77,7 +77,7 @@ func parsePage(path, text string) (page, error) {
 			p.blocks = append(p.blocks, block{title: title, at: at})
 		case strings.HasPrefix(line, "```"):
 			inside = "snippet"
-			p.snippets = append(p.snippets, snippet{first: line})
+			p.snippets = append(p.snippets, snippet{fence: line})
 		case inside == "" && strings.HasPrefix(line, "#"):
 			title = strings.TrimLeft(line, "# ")
 		}
@@ -85,8 +85,8 @@ func parsePage(path, text string) (page, error) {
 	return p, nil
 }
 
-// add takes in one more line.
-func (b *block) add(at, line string) error {
+// addLine parses the next line of the block.
+func (b *block) addLine(at, line string) error {
 	if command, ok := strings.CutPrefix(line, "$ "); ok {
 		command, comment, _ := strings.Cut(command, "   # ")
 		b.steps = append(b.steps, step{at: at, command: strings.TrimSpace(command), status: statusAtEnd.FindString(comment)})
@@ -95,24 +95,24 @@ func (b *block) add(at, line string) error {
 	if len(b.steps) == 0 {
 		return fmt.Errorf("%s: output without a command", at)
 	}
-	now := &b.steps[len(b.steps)-1]
-	if n := len(now.want); n > 0 && openJSON(now.want[n-1]) {
-		now.want[n-1] += strings.TrimSpace(line)
+	current := &b.steps[len(b.steps)-1]
+	if n := len(current.want); n > 0 && isIncompleteJSON(current.want[n-1]) {
+		current.want[n-1] += strings.TrimSpace(line)
 		return nil
 	}
 	if line != "" {
-		now.want = append(now.want, line)
+		current.want = append(current.want, line)
 	}
 	return nil
 }
 
-// openJSON tells whether a line begins an object or a list and does not end it.
-func openJSON(line string) bool {
+// isIncompleteJSON reports whether a line opens a JSON object or array without closing it.
+func isIncompleteJSON(line string) bool {
 	if !strings.HasPrefix(line, "{") && !strings.HasPrefix(line, "[") && !strings.HasPrefix(line, "data: {") {
 		return false
 	}
 	depth := 0
-	for part, text := range alternate(line) {
+	for part, text := range splitQuoted(line) {
 		if !text {
 			depth += strings.Count(part, "{") + strings.Count(part, "[") - strings.Count(part, "}") - strings.Count(part, "]")
 		}
@@ -120,9 +120,9 @@ func openJSON(line string) bool {
 	return depth > 0
 }
 
-// alternate goes through the parts of a line of JSON: what is in quotation marks, which are part of
-// it, and what is not.
-func alternate(line string) func(yield func(part string, text bool) bool) {
+// splitQuoted iterates over the alternating unquoted and quoted parts of a line of JSON. Quoted parts include their
+// quotation marks.
+func splitQuoted(line string) func(yield func(part string, text bool) bool) {
 	return func(yield func(string, bool) bool) {
 		quoted := regexp.MustCompile(`"(\\.|[^"\\])*"`)
 		at := 0

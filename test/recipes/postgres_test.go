@@ -15,12 +15,12 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-const postgresWithin = 60 * time.Second // to begin, and to end
+const postgresTimeout = 60 * time.Second // for startup and for shutdown
 
 var sqlBlock = regexp.MustCompile("(?s)```sql\n(.*?)```")
 
-// TestFencingPage_SQL_RefusesOldToken runs the function of docs/fencing.md, then the transaction of the README.
-func TestFencingPage_SQL_RefusesOldToken(t *testing.T) {
+// TestFencingPage_SQL_RejectsStaleToken runs the function of docs/fencing.md, then the transaction of the README.
+func TestFencingPage_SQL_RejectsStaleToken(t *testing.T) {
 	t.Parallel()
 	function := sqlBlock.FindStringSubmatch(readText(t, "docs/fencing.md"))
 	readme := sqlBlock.FindStringSubmatch(readText(t, "README.md"))
@@ -46,12 +46,12 @@ func TestFencingPage_SQL_RefusesOldToken(t *testing.T) {
 	}
 }
 
-// startPostgres starts a database server of its own, which listens on a Unix socket alone, and
-// returns the environment in which psql finds it. It ends with the test.
+// startPostgres starts a private database server that listens only on a Unix socket, and returns the environment that
+// psql needs to connect. The server stops when the test finishes.
 func startPostgres(t *testing.T) (env []string) {
 	t.Helper()
 	bin := chaos.PostgresPrograms(t)
-	dir, err := os.MkdirTemp("", "pg") // a short path: that of a socket may have a hundred bytes
+	dir, err := os.MkdirTemp("", "pg") // short, because socket paths are limited to about 100 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,9 +60,9 @@ func startPostgres(t *testing.T) (env []string) {
 			t.Error(err)
 		}
 	})
-	who := chaos.PostgresUser(t)
-	if who != nil {
-		if err := os.Chown(dir, int(who.Uid), int(who.Gid)); err != nil {
+	user := chaos.PostgresUser(t)
+	if user != nil {
+		if err := os.Chown(dir, int(user.Uid), int(user.Gid)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,7 +70,7 @@ func startPostgres(t *testing.T) (env []string) {
 		c := exec.Command(filepath.Join(bin, name), args...)
 		c.Dir = dir
 		c.Env = []string{"PATH=" + bin, "HOME=" + dir, "LC_ALL=C", "TZ=UTC"}
-		c.SysProcAttr = &syscall.SysProcAttr{Credential: who}
+		c.SysProcAttr = &syscall.SysProcAttr{Credential: user}
 		return c
 	}
 	data := filepath.Join(dir, "data")
@@ -89,7 +89,7 @@ func startPostgres(t *testing.T) (env []string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stopPostgres(t, server, log.Name()) })
-	chaos.Until(t, postgresWithin, "PostgreSQL to answer", func() error {
+	chaos.Until(t, postgresTimeout, "PostgreSQL to answer", func() error {
 		return command("pg_isready", "-q", "-h", dir).Run()
 	})
 	return []string{"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH"), "PGHOST=" + dir, "PGUSER=postgres",
@@ -97,11 +97,11 @@ func startPostgres(t *testing.T) (env []string) {
 }
 
 func stopPostgres(t *testing.T, server *exec.Cmd, log string) {
-	// A fast shutdown, which does not wait for clients.
+	// SIGINT requests a fast shutdown, which does not wait for clients.
 	if err := server.Process.Signal(syscall.SIGINT); err != nil {
 		t.Error(err)
 	}
-	kill := time.AfterFunc(postgresWithin, func() { _ = server.Process.Kill() })
+	kill := time.AfterFunc(postgresTimeout, func() { _ = server.Process.Kill() })
 	defer kill.Stop()
 	if err := server.Wait(); err != nil {
 		t.Errorf("PostgreSQL: %v", err)

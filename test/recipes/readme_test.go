@@ -16,15 +16,15 @@ func TestReadme_QuickStart_Works(t *testing.T) {
 		t.Fatalf("the README has only %d blocks marked with %s", len(readme.blocks), terminalBlock)
 	}
 	cluster, leader := startDev(t, readPage(t, tourPage))
-	x := open(t, cluster)
-	x.also = strings.NewReplacer("kill -9 4713", "kill -9 "+leader.pid)
-	x.anyStatus = true // interactive zsh would pass a comment such as "# 201" to curl
+	term := openTerminal(t, cluster)
+	term.replacer = strings.NewReplacer("kill -9 4713", "kill -9 "+leader.pid)
+	term.anyStatus = true // interactive zsh would pass a comment such as "# 201" to curl
 	for _, b := range readme.blocks {
 		for _, s := range b.steps {
-			if strings.HasPrefix(s.command, "kill ") && x.real(s.command) == s.command {
+			if strings.HasPrefix(s.command, "kill ") && term.substitute(s.command) == s.command {
 				t.Fatalf("%s: %q does not kill the Raft leader", s.at, s.command)
 			}
-			x.run(s)
+			term.run(s)
 		}
 	}
 }

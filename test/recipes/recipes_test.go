@@ -17,23 +17,22 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestRecipesDoWhatThePageShows runs every terminal of the recipes, on one group: each has names of
-// its own.
-func TestRecipesDoWhatThePageShows(t *testing.T) {
+// TestRecipesPage_OutputMatches runs all terminal blocks of the recipes page against one cluster. Each block uses its
+// own lock names.
+func TestRecipesPage_OutputMatches(t *testing.T) {
 	t.Parallel()
 	runPage(t, readPage(t, recipesPage), 9)
 }
 
-// TestLateWriteIsRefusedByAnHTTPService runs what the page on fencing shows. (PostgreSQL is among
-// the recipes.)
-func TestLateWriteIsRefusedByAnHTTPService(t *testing.T) {
+// TestFencingPage_HTTPService_RejectsStaleWrite runs the terminal blocks of the fencing page. The PostgreSQL example
+// is part of the recipes page.
+func TestFencingPage_HTTPService_RejectsStaleWrite(t *testing.T) {
 	t.Parallel()
 	runPage(t, readPage(t, fencingPage), 1)
 }
 
-// TestStreamsOfTheAPIPageAreTrue runs what the page on the API shows of streams, and of the socket
-// for administrators.
-func TestStreamsOfTheAPIPageAreTrue(t *testing.T) {
+// TestAPIPage_Streams_OutputMatches runs the API page's examples of streams and of the admin socket.
+func TestAPIPage_Streams_OutputMatches(t *testing.T) {
 	t.Parallel()
 	runPage(t, readPage(t, apiPage), 7)
 }
@@ -42,22 +41,22 @@ func runPage(t *testing.T, p page, atLeast int) {
 	if len(p.blocks) < atLeast {
 		t.Fatalf("%s: only %d terminals: are the blocks still marked with %s?", p.path, len(p.blocks), terminalBlock)
 	}
-	checkNames(t, p.blocks)
-	g := chaos.Start(t, 3)
+	checkUniqueLockNames(t, p.blocks)
+	cluster := chaos.Start(t, 3)
 	chaos.Together(t, p.blocks, block.name, func(t *testing.T, b block) {
-		var more []string
+		var env []string
 		if b.uses("psql") {
-			more = startPostgres(t)
+			env = startPostgres(t)
 		}
 		if b.uses("sidelock run") {
-			more = append(more, withProgram())
+			env = append(env, pathWithSidelock())
 		}
-		open(t, g, more...).runAll(b)
+		openTerminal(t, cluster, env...).runBlock(b)
 	})
 }
 
-// checkNames fails if two blocks use the same lock: all blocks of a page run at the same time.
-func checkNames(t *testing.T, blocks []block) {
+// checkUniqueLockNames fails the test if two blocks use the same lock, because all blocks of a page run concurrently.
+func checkUniqueLockNames(t *testing.T, blocks []block) {
 	t.Helper()
 	user := map[string]string{}
 	for _, b := range blocks {
@@ -72,8 +71,8 @@ func checkNames(t *testing.T, blocks []block) {
 	}
 }
 
-// withProgram returns a $PATH that also has the program sidelock.
-func withProgram() string {
+// pathWithSidelock returns a PATH setting that includes the sidelock binary.
+func pathWithSidelock() string {
 	return "PATH=" + filepath.Dir(chaos.Binary()) + string(os.PathListSeparator) + os.Getenv("PATH")
 }
 
@@ -93,24 +92,24 @@ func TestScripts_WrongArguments_PrintUsage(t *testing.T) {
 	}
 }
 
-// TestCrontabsOfTheChangeOverExcludeOneAnother runs what crontabs have before it, during it and
-// after it: the last one comes late, on a machine that has never known the old lock.
-func TestCrontabsOfTheChangeOverExcludeOneAnother(t *testing.T) {
+// TestMigrationPage_Crontabs_AreMutuallyExclusive runs the crontab entries from before, during and after the
+// migration. The last one runs late, as on a machine that never used the old lock.
+func TestMigrationPage_Crontabs_AreMutuallyExclusive(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "flock")
-	g := chaos.Start(t, 1)
-	x := open(t, g, withProgram())
+	cluster := chaos.Start(t, 1)
+	term := openTerminal(t, cluster, pathWithSidelock())
 	const job = "/opt/report/nightly.sh"
 	lines := regexp.MustCompile(`(?m)^    0 3 \* \* \*  (.*`+job+`) +# `).FindAllStringSubmatch(
 		readText(t, "docs/migration.md"), -1)
 	if len(lines) != 3 {
 		t.Fatalf("%d lines for a crontab, not one before, one during and one after it", len(lines))
 	}
-	far := fmt.Sprintf("'0 %d * * *'", (time.Now().Hour()+12)%24) // just before its time, a run warns
+	far := fmt.Sprintf("'0 %d * * *'", (time.Now().Hour()+12)%24) // a run shortly before its scheduled time would warn
 	here := strings.NewReplacer("/run/lock/", "./", "/usr/local/bin/", "", job, "echo reporting", "'0 3 * * *'", far)
 	for _, line := range lines[:2] {
-		x.do(here.Replace(line[1]), "reporting")
+		term.do(here.Replace(line[1]), "reporting")
 	}
-	x.do(here.Replace(lines[2][1]), "sidelock run: nightly: … is done (…)")
-	x.do("echo $?", "0")
+	term.do(here.Replace(lines[2][1]), "sidelock run: nightly: … is done (…)")
+	term.do("echo $?", "0")
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// candidate stands for an election through a node, again and again, until ctx ends.
-func candidate(ctx context.Context, t *testing.T, n *chaos.Node, election string) {
+// runCandidate repeatedly campaigns in an election through node n until ctx is done.
+func runCandidate(ctx context.Context, t *testing.T, n *chaos.Node, election string) {
 	c, err := client.New("http://"+n.API, client.WithOwner(n.Name))
 	if err != nil {
 		t.Error(err)
@@ -35,18 +35,18 @@ func candidate(ctx context.Context, t *testing.T, n *chaos.Node, election string
 	}
 }
 
-// After a rolling restart, the pod that was restarted first leads everything.
-func TestSpreadScript_OneLeadsAll_EachLeadsItsShare(t *testing.T) {
+// After a rolling restart, the pod that was restarted first leads every election.
+func TestSpreadScript_OneLeadsAll_BalancesLeaders(t *testing.T) {
 	t.Parallel()
-	g := chaos.Start(t, 3)
+	cluster := chaos.Start(t, 3)
 	const elections = 6
 	ctx, stop := context.WithCancel(t.Context())
-	var standing sync.WaitGroup
-	t.Cleanup(func() { stop(); standing.Wait() })
+	var candidates sync.WaitGroup
+	t.Cleanup(func() { stop(); candidates.Wait() })
 	leaders := func() (count map[string]int, waiting int) {
 		count = map[string]int{}
 		for i := range elections {
-			e := g.Nodes[0].Get(fmt.Sprintf("/v1/elections/shard-%d", i)).Want(t, 200).Body
+			e := cluster.Nodes[0].Get(fmt.Sprintf("/v1/elections/shard-%d", i)).Want(t, 200).Body
 			if e.Leader != nil {
 				count[e.Leader.Owner]++
 			}
@@ -54,9 +54,9 @@ func TestSpreadScript_OneLeadsAll_EachLeadsItsShare(t *testing.T) {
 		}
 		return count, waiting
 	}
-	for nodes, n := range g.Nodes { // the queue of each election is in the order of the nodes
+	for nodes, n := range cluster.Nodes { // every election queues its candidates in node order
 		for i := range elections {
-			standing.Go(func() { candidate(ctx, t, n, fmt.Sprintf("shard-%d", i)) })
+			candidates.Go(func() { runCandidate(ctx, t, n, fmt.Sprintf("shard-%d", i)) })
 		}
 		chaos.Until(t, 30*time.Second, n.Name+" to stand for all elections", func() error {
 			if count, waiting := leaders(); count["n1"] != elections || waiting != nodes*elections {
@@ -65,8 +65,8 @@ func TestSpreadScript_OneLeadsAll_EachLeadsItsShare(t *testing.T) {
 			return nil
 		})
 	}
-	x := open(t, g, withProgram())
-	x.do("./spread.sh shard- | grep -c ' leads after ' >handovers; cat handovers", "6")
+	term := openTerminal(t, cluster, pathWithSidelock())
+	term.do("./spread.sh shard- | grep -c ' leads after ' >handovers; cat handovers", "6")
 	if count, _ := leaders(); !maps.Equal(count, map[string]int{"n1": 2, "n2": 2, "n3": 2}) {
 		t.Errorf("leaders after that: %v", count)
 	}

@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	commandWithin = 2 * time.Minute  // for a command and all that the page shows of it
-	lookWithin    = 45 * time.Second // for a question to be answered as the page says
-	hangUpWithin  = 10 * time.Second // for what is left of a terminal to end
+	commandTimeout = 2 * time.Minute  // for a command and all of its expected output
+	pollTimeout    = 45 * time.Second // for a read request to return what the page shows
+	closeTimeout   = 10 * time.Second // for a terminal's remaining processes to exit
 )
 
-// interpreter is what gives a terminal's commands to bash: two lines for each. The first is empty,
-// or the file for what the command prints, beside which its errors go. $? is the last command's, as
-// on a terminal.
+// interpreter is the bash script that executes a terminal's commands. It reads two lines per command: an output file,
+// or an empty line for none, and then the command. With an output file, standard error goes to the same path plus
+// ".status". As in an interactive shell, $? is the status of the previous command.
 const interpreter = `
 again() { return "$1"; }
 last=0
@@ -44,38 +44,39 @@ while IFS= read -r -u 3 answer && IFS= read -r -u 3 command; do
   printf '\n%s\n' "$DONE"
 done`
 
-const done = "== done =="
+const doneMarker = "== done =="
 
-// terminal is a bash that runs a page's commands in a copy of examples/.
+// terminal is a bash process that runs a page's commands in a copy of examples/.
 type terminal struct {
-	t        *testing.T
-	group    *chaos.Group
-	dir      string // a copy of examples/
-	home     string // with what is none of the page's business
-	bound    *bindings
-	also     *strings.Replacer // what else of a command is not what the page says; nil is nothing
-	commands io.WriteCloser
-	lines    chan string // all that comes out, of bash and of what it runs; closed when nothing can come any more
-	kept     []string    // of them, those that have come and have not been looked at
-	loose    bool        // any lines may come
+	t             *testing.T
+	cluster       *chaos.Group
+	dir           string // a copy of examples/
+	home          string // holds the harness's own files
+	bindings      *bindings
+	replacer      *strings.Replacer // additional substitutions in commands; may be nil
+	commands      io.WriteCloser
+	lines         chan string // output of bash and its children; closed at EOF
+	pending       []string    // lines received but not yet matched
+	skipUnmatched bool        // unexpected lines are skipped
 
 	anyStatus bool // the page does not show HTTP status codes
 }
 
-// open starts a terminal; more is further environment. It ends with the test.
-func open(t *testing.T, g *chaos.Group, more ...string) *terminal {
+// openTerminal starts a terminal with the additional environment variables in env. It is closed when the test
+// finishes.
+func openTerminal(t *testing.T, cluster *chaos.Group, env ...string) *terminal {
 	t.Helper()
 	testenv.Require(t, "bash", "curl", "jq", "python3", "openssl", "pgrep", "setpriv", "setsid", "timeout")
-	x := &terminal{t: t, group: g, dir: t.TempDir(), home: t.TempDir(), bound: newBindings(),
+	term := &terminal{t: t, cluster: cluster, dir: t.TempDir(), home: t.TempDir(), bindings: newBindings(),
 		lines: make(chan string, 4096)}
-	if err := os.CopyFS(x.dir, os.DirFS(examples)); err != nil {
+	if err := os.CopyFS(term.dir, os.DirFS(examples)); err != nil {
 		t.Fatal(err)
 	}
 	var rc strings.Builder
-	for i, n := range g.Nodes {
-		fmt.Fprintf(&rc, "connect-to = \"localhost:%d:%s\"\n", port(i), n.API)
+	for i, n := range cluster.Nodes {
+		fmt.Fprintf(&rc, "connect-to = \"localhost:%d:%s\"\n", pagePort(i), n.API)
 	}
-	if err := os.WriteFile(filepath.Join(x.home, ".curlrc"), []byte(rc.String()), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(term.home, ".curlrc"), []byte(rc.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	in, commands, err := os.Pipe()
@@ -86,12 +87,12 @@ func open(t *testing.T, g *chaos.Group, more ...string) *terminal {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x.commands = commands
+	term.commands = commands
 	bash := exec.Command("bash", "-c", interpreter)
-	bash.Dir = x.dir
-	bash.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + x.home, "CURL_HOME=" + x.home, "TMPDIR=" + x.home,
-		"DONE=" + done,
-		"SIDELOCK_SERVER=http://" + g.Nodes[0].API}, more...)
+	bash.Dir = term.dir
+	bash.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + term.home, "CURL_HOME=" + term.home, "TMPDIR=" + term.home,
+		"DONE=" + doneMarker,
+		"SIDELOCK_SERVER=http://" + cluster.Nodes[0].API}, env...)
 	bash.ExtraFiles = []*os.File{in}
 	bash.Stdout, bash.Stderr = printed, printed
 	bash.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -101,57 +102,58 @@ func open(t *testing.T, g *chaos.Group, more ...string) *terminal {
 	in.Close()
 	printed.Close()
 	go func() {
-		defer close(x.lines)
+		defer close(term.lines)
 		for s := bufio.NewScanner(out); s.Scan(); {
-			x.lines <- s.Text()
+			term.lines <- s.Text()
 		}
 	}()
-	t.Cleanup(func() { x.hangUp(bash) })
-	return x
+	t.Cleanup(func() { term.close(bash) })
+	return term
 }
 
-// edit replaces a part of an example.
-func (x *terminal) edit(name, from, to string) {
-	x.t.Helper()
-	path := filepath.Join(x.dir, name)
+// edit replaces text in the terminal's copy of an example.
+func (term *terminal) edit(name, from, to string) {
+	term.t.Helper()
+	path := filepath.Join(term.dir, name)
 	text, err := os.ReadFile(path)
 	if err != nil {
-		x.t.Fatal(err)
+		term.t.Fatal(err)
 	}
 	if !strings.Contains(string(text), from) {
-		x.t.Fatalf("%s does not contain %q", name, from)
+		term.t.Fatalf("%s does not contain %q", name, from)
 	}
 	if err := os.WriteFile(path, []byte(strings.Replace(string(text), from, to, 1)), 0o700); err != nil {
-		x.t.Fatal(err)
+		term.t.Fatal(err)
 	}
 }
 
-// port is the page's port of the group's node number i.
-func port(i int) int { return 5625 + 10*i }
+// pagePort returns the port that the documentation uses for node i.
+func pagePort(i int) int { return 5625 + 10*i }
 
-// hangUp ends what still runs: in order, so that scripts can stop what they have started, and then
-// at all events.
-func (x *terminal) hangUp(bash *exec.Cmd) {
-	x.commands.Close()
+// close stops the terminal's remaining processes: first with SIGTERM, so that scripts can stop their children, and
+// then with SIGKILL.
+func (term *terminal) close(bash *exec.Cmd) {
+	term.commands.Close()
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
-		// That they have ended already is no error here.
+		// The processes may have exited already.
 		_ = syscall.Kill(-bash.Process.Pid, signal)
-		if signal == syscall.SIGTERM && x.silent(hangUpWithin) {
+		if signal == syscall.SIGTERM && term.awaitEOF(closeTimeout) {
 			break
 		}
 	}
 	if err := bash.Wait(); err != nil && !errors.As(err, new(*exec.ExitError)) {
-		x.t.Error(err)
+		term.t.Error(err)
 	}
 }
 
-// silent waits until nothing can come any more: all that could write has ended.
-func (x *terminal) silent(within time.Duration) bool {
-	timer := time.NewTimer(within)
+// awaitEOF discards output until every process that could write more has exited, and reports whether that happened
+// within the timeout.
+func (term *terminal) awaitEOF(timeout time.Duration) bool {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
 		select {
-		case _, more := <-x.lines:
+		case _, more := <-term.lines:
 			if !more {
 				return true
 			}
@@ -161,170 +163,171 @@ func (x *terminal) silent(within time.Duration) bool {
 	}
 }
 
-// runAll runs a block to its end, where nothing may be left running.
-func (x *terminal) runAll(b block) {
-	x.t.Helper()
+// runBlock runs all steps of a block and then waits for its background jobs to exit.
+func (term *terminal) runBlock(b block) {
+	term.t.Helper()
 	for _, s := range b.steps {
-		x.run(s)
+		term.run(s)
 	}
-	x.run(step{at: "the end of " + b.at, command: "wait"})
+	term.run(step{at: "the end of " + b.at, command: "wait"})
 }
 
-// A curl in front has its status compared. One that only looks, at what others may still be about
-// to do, is asked again until the answer is that of the page.
+// A foreground curl command has its HTTP status checked. A read-only one may race with background jobs, so it is
+// repeated until the response matches the page.
 var (
-	isCurl = regexp.MustCompile(`^curl\b`)
-	isLook = regexp.MustCompile(`^curl (-s )?'?localhost:\S+( \||$)`)
+	isCurl         = regexp.MustCompile(`^curl\b`)
+	isReadOnlyCurl = regexp.MustCompile(`^curl (-s )?'?localhost:\S+( \||$)`)
 )
 
-// run runs one command and compares what comes with what the page shows.
-func (x *terminal) run(s step) {
-	x.t.Helper()
-	command := x.real(s.command)
+// run runs one command and compares its output with the page.
+func (term *terminal) run(s step) {
+	term.t.Helper()
+	command := term.substitute(s.command)
 	want := s.want
-	switch behind := strings.HasSuffix(command, "&"); {
+	switch background := strings.HasSuffix(command, "&"); {
 	case !isCurl.MatchString(command):
-		x.give(command, "")
-		x.expect(s, want, true)
+		term.send(command, "")
+		term.expect(s, want, true)
 		return
-	case isLook.MatchString(command):
-		chaos.UntilSeldom(x.t, lookWithin, s.at+": "+command, func() error {
-			rest, err := x.ask(s, command)
+	case isReadOnlyCurl.MatchString(command):
+		chaos.UntilSeldom(term.t, pollTimeout, s.at+": "+command, func() error {
+			rest, err := term.runCurl(s, command)
 			if err == nil && len(rest) > 0 {
 				err = fmt.Errorf("the page has still %q", rest)
 			}
 			return err
 		})
 		return
-	case behind: // it ends later, so that there is no status to compare
-		x.give(strings.Replace(command, "curl ", "curl -sS ", 1), "")
-		x.awaitDone(s)
+	case background: // it exits later, so there is no status to check
+		term.send(strings.Replace(command, "curl ", "curl -sS ", 1), "")
+		term.awaitDone(s)
 	default:
 		var err error
-		if want, err = x.ask(s, command); err != nil {
-			x.t.Fatalf("%s: %s\n%v", s.at, command, err)
+		if want, err = term.runCurl(s, command); err != nil {
+			term.t.Fatalf("%s: %s\n%v", s.at, command, err)
 		}
 	}
-	x.expect(s, want, false) // from what runs behind
+	term.expect(s, want, false) // output of background jobs
 }
 
-// real makes a command of the page one that can be run here.
-func (x *terminal) real(command string) string {
-	command = strings.ReplaceAll(x.bound.real(command), "/var/lib/sidelock/node", x.group.Nodes[0].Dir)
-	for i, n := range x.group.Nodes {
-		command = strings.ReplaceAll(command, fmt.Sprintf("SIDELOCK_SERVER=http://localhost:%d", port(i)), "SIDELOCK_SERVER=http://"+n.API)
+// substitute adapts a command from the page to the test's cluster.
+func (term *terminal) substitute(command string) string {
+	command = strings.ReplaceAll(term.bindings.substitute(command), "/var/lib/sidelock/node", term.cluster.Nodes[0].Dir)
+	for i, n := range term.cluster.Nodes {
+		command = strings.ReplaceAll(command, fmt.Sprintf("SIDELOCK_SERVER=http://localhost:%d", pagePort(i)), "SIDELOCK_SERVER=http://"+n.API)
 	}
-	if x.also != nil {
-		command = x.also.Replace(command)
+	if term.replacer != nil {
+		command = term.replacer.Replace(command)
 	}
 	return command
 }
 
-func (x *terminal) give(command, answer string) {
-	x.t.Helper()
-	if _, err := fmt.Fprintf(x.commands, "%s\n%s\n", answer, command); err != nil {
-		x.t.Fatalf("%s: the terminal is gone: %v", command, err)
+func (term *terminal) send(command, outFile string) {
+	term.t.Helper()
+	if _, err := fmt.Fprintf(term.commands, "%s\n%s\n", outFile, command); err != nil {
+		term.t.Fatalf("%s: the terminal is gone: %v", command, err)
 	}
 }
 
-// ask runs a curl that gives one answer, and returns what the page shows beyond it.
-func (x *terminal) ask(s step, command string) (rest []string, err error) {
-	x.t.Helper()
-	answer := filepath.Join(x.home, "answer")
-	x.give(strings.Replace(command, "curl ", `curl -sS -w '%{stderr}%{http_code}' `, 1), answer)
-	x.awaitDone(s)
-	code, err := os.ReadFile(answer + ".status")
+// runCurl runs a curl command that produces a single response, matches that response, and returns the remaining
+// expected lines.
+func (term *terminal) runCurl(s step, command string) (rest []string, err error) {
+	term.t.Helper()
+	outFile := filepath.Join(term.home, "answer")
+	term.send(strings.Replace(command, "curl ", `curl -sS -w '%{stderr}%{http_code}' `, 1), outFile)
+	term.awaitDone(s)
+	code, err := os.ReadFile(outFile + ".status")
 	if err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(answer)
+	text, err := os.ReadFile(outFile)
 	if err != nil {
 		return nil, err
 	}
-	if !x.anyStatus && string(code) != s.status {
+	if !term.anyStatus && string(code) != s.status {
 		return nil, fmt.Errorf("status %s, the page says %q: %s", code, s.status, text)
 	}
-	trial, rest := x.bound.clone(), s.want
-	for came := range strings.Lines(string(text)) {
-		came = strings.TrimSpace(came)
+	trial, rest := term.bindings.clone(), s.want
+	for got := range strings.Lines(string(text)) {
+		got = strings.TrimSpace(got)
 		if len(rest) == 0 {
-			return nil, fmt.Errorf("came:  %s\nthe page has nothing more", came)
+			return nil, fmt.Errorf("came:  %s\nthe page has nothing more", got)
 		}
-		if err := trial.match(rest[0], came); err != nil {
-			return nil, fmt.Errorf("came:  %s\n%w", came, err)
+		if err := trial.match(rest[0], got); err != nil {
+			return nil, fmt.Errorf("came:  %s\n%w", got, err)
 		}
 		rest = rest[1:]
 	}
-	x.bound = trial
+	term.bindings = trial
 	return rest, nil
 }
 
-// awaitDone waits for the command to end, and keeps what comes meanwhile from what runs behind.
-func (x *terminal) awaitDone(s step) {
-	x.t.Helper()
-	timer := time.NewTimer(commandWithin)
+// awaitDone waits for the current command to finish, and buffers any output of background jobs.
+func (term *terminal) awaitDone(s step) {
+	term.t.Helper()
+	timer := time.NewTimer(commandTimeout)
 	defer timer.Stop()
 	for {
 		select {
-		case line, more := <-x.lines:
+		case line, more := <-term.lines:
 			switch {
 			case !more:
-				x.t.Fatalf("%s: %s\nthe terminal has ended", s.at, s.command)
-			case line == done:
+				term.t.Fatalf("%s: %s\nthe terminal has ended", s.at, s.command)
+			case line == doneMarker:
 				return
 			}
-			x.kept = append(x.kept, line)
+			term.pending = append(term.pending, line)
 		case <-timer.C:
-			x.t.Fatalf("%s: %s\nstill running after %s", s.at, s.command, commandWithin)
+			term.t.Fatalf("%s: %s\nstill running after %s", s.at, s.command, commandTimeout)
 		}
 	}
 }
 
-// noise is what may come any number of times: signs of life, and what bash says of what was killed.
-var noise = regexp.MustCompile(
+// ignoredLines matches lines that may appear any number of times: keepalives, and bash's messages about killed jobs.
+var ignoredLines = regexp.MustCompile(
 	`"event":"(alive|queued|standby)"|^event: (alive|queued|standby)$|^id: \d+\.\d+$|bash: line \d+: +\d+ Killed `)
 
-const anyLines = "…" // on the page: any lines, until the next one comes, be it another command's
+const anyLines = "…" // on a page, skips output up to the next expected line, even across commands
 
-// expect waits for lines, in this order, and if told so for the end of the command.
-func (x *terminal) expect(s step, want []string, end bool) {
-	x.t.Helper()
-	timer := time.NewTimer(commandWithin)
+// expect waits for the lines in want, in order. If untilDone is set, it also waits for the command to finish.
+func (term *terminal) expect(s step, want []string, untilDone bool) {
+	term.t.Helper()
+	timer := time.NewTimer(commandTimeout)
 	defer timer.Stop()
 	for {
 		if len(want) > 0 && want[0] == anyLines {
-			x.loose, want = true, want[1:]
+			term.skipUnmatched, want = true, want[1:]
 			continue
 		}
-		if len(want) == 0 && !end {
+		if len(want) == 0 && !untilDone {
 			return
 		}
 		line, more := "", true
-		if len(x.kept) > 0 {
-			line, x.kept = x.kept[0], x.kept[1:]
+		if len(term.pending) > 0 {
+			line, term.pending = term.pending[0], term.pending[1:]
 		} else {
 			select {
-			case line, more = <-x.lines:
+			case line, more = <-term.lines:
 			case <-timer.C:
-				x.t.Fatalf("%s: %s\nafter %s these have not come: %q", s.at, s.command, commandWithin, want)
+				term.t.Fatalf("%s: %s\nafter %s these have not come: %q", s.at, s.command, commandTimeout, want)
 			}
 		}
 		err := errors.New("the page has nothing more")
 		switch {
 		case !more:
-			x.t.Fatalf("%s: %s\nthe terminal has ended", s.at, s.command)
-		case line == done && end:
-			end = false
+			term.t.Fatalf("%s: %s\nthe terminal has ended", s.at, s.command)
+		case line == doneMarker && untilDone:
+			untilDone = false
 			continue
 		case line == "":
 			continue
 		case len(want) > 0:
-			err = x.bound.match(want[0], line)
+			err = term.bindings.match(want[0], line)
 		}
 		if err == nil {
-			want, x.loose = want[1:], false
-		} else if !x.loose && !noise.MatchString(line) {
-			x.t.Fatalf("%s: %s\ncame:  %s\n%v", s.at, s.command, line, err)
+			want, term.skipUnmatched = want[1:], false
+		} else if !term.skipUnmatched && !ignoredLines.MatchString(line) {
+			term.t.Fatalf("%s: %s\ncame:  %s\n%v", s.at, s.command, line, err)
 		}
 	}
 }

@@ -22,11 +22,11 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// seenWithin is how soon the page shows what has happened. It is generous: what never comes becomes
-// a failure.
-const seenWithin = 20 * time.Second
+// renderTimeout is how long the page may take to show a change. It is generous, since it only serves to fail a test
+// whose change never appears.
+const renderTimeout = 20 * time.Second
 
-// browser is the context of the one that all tests share.
+// browser is the context of the browser that all tests share.
 var browser context.Context
 
 func TestMain(m *testing.M) {
@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// page is a tab of its own, with a storage of its own.
+// page is a browser tab with its own storage.
 type page struct {
 	t      *testing.T
 	ctx    context.Context
@@ -51,39 +51,39 @@ type page struct {
 
 	mu     sync.Mutex
 	faults []string
-	bears  []string // parts of faults that are expected
+	bears  []string // substrings of expected errors
 }
 
-// open opens the page of a sidecar. When the test ends it fails for whatever the browser complained
-// of, violations of the policy among it, and for each request to anybody but that sidecar.
-func open(t *testing.T, n *chaos.Node, bears ...string) *page {
+// openPage opens the UI of node n. During cleanup, it fails the test for every error that the browser reported,
+// including Content Security Policy violations, and for every request to another origin. Errors that contain one of
+// expectedErrors are ignored.
+func openPage(t *testing.T, n *chaos.Node, expectedErrors ...string) *page {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	t.Cleanup(cancel)
-	return openIn(t, ctx, n, bears...)
+	return openPageInContext(t, ctx, n, expectedErrors...)
 }
 
-// beside opens the page once more, in another tab of the same browser.
+// beside opens the UI in another tab of the same browser context.
 func (p *page) beside(n *chaos.Node) *page {
 	p.t.Helper()
 	ctx, cancel := chromedp.NewContext(p.ctx)
 	p.t.Cleanup(cancel)
-	return openIn(p.t, ctx, n, p.bears...)
+	return openPageInContext(p.t, ctx, n, p.bears...)
 }
 
-// inSight tells the page that its tab is in sight, or out of it. A browser without windows has all
-// of them in sight.
-func (p *page) inSight(yes bool) {
+// inSight simulates a change in the tab's visibility. In a headless browser, all tabs are otherwise visible.
+func (p *page) inSight(visible bool) {
 	p.t.Helper()
-	look[any](p,
+	mustEvaluate[any](p,
 		fmt.Sprintf(
-			"Object.defineProperty(document, 'hidden', {value: %t, configurable: true}); document.dispatchEvent(new Event('visibilitychange')); null", !yes))
+			"Object.defineProperty(document, 'hidden', {value: %t, configurable: true}); document.dispatchEvent(new Event('visibilitychange')); null", !visible))
 }
 
-func openIn(t *testing.T, ctx context.Context, n *chaos.Node, bears ...string) *page {
+func openPageInContext(t *testing.T, ctx context.Context, n *chaos.Node, expectedErrors ...string) *page {
 	t.Helper()
-	p := &page{t: t, ctx: ctx, origin: "http://" + n.API, bears: bears}
-	// The first use makes the tab, which ends with the context of that.
+	p := &page{t: t, ctx: ctx, origin: "http://" + n.API, bears: expectedErrors}
+	// The first call creates the tab, which is closed when that call's context is done.
 	err0 := chromedp.Listen(ctx, p.hear)
 	_, err1 := chromedp.Call(ctx, network.Enable, network.EnableParams{})
 	_, err2 := chromedp.Call(ctx, log.Enable, cdp.Empty{})
@@ -95,7 +95,7 @@ func openIn(t *testing.T, ctx context.Context, n *chaos.Node, bears ...string) *
 	return p
 }
 
-// hear runs on the browser's own goroutine.
+// hear records unexpected errors and requests. It runs on the browser's event goroutine.
 func (p *page) hear(event any) {
 	var fault string
 	switch e := event.(type) {
@@ -114,7 +114,7 @@ func (p *page) hear(event any) {
 		return
 	}
 	if strings.Contains(fault, "net::ERR_NETWORK_CHANGED") {
-		return // an address of this machine came or went, and a browser asks anew
+		return // a local IP address was added or removed; the browser retries
 	}
 	for _, b := range p.bears {
 		if strings.Contains(fault, b) {
@@ -136,23 +136,22 @@ func (p *page) judge() {
 
 func (p *page) do(steps ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, seenWithin)
+	ctx, cancel := context.WithTimeout(p.ctx, renderTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// evaluate returns the value of an expression in the page. It fails while the page is being loaded
-// again.
+// evaluate returns the value of a JavaScript expression in the page. It fails while the page is reloading.
 func evaluate[T any](p *page, expression string) (T, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, seenWithin)
+	ctx, cancel := context.WithTimeout(p.ctx, renderTimeout)
 	defer cancel()
 	return chromedp.Run(ctx, chromedp.Evaluate[T](expression))
 }
 
-// look is evaluate for a page that is not being loaded.
-func look[T any](p *page, expression string) T {
+// mustEvaluate is like evaluate but fails the test on error. The page must not be loading.
+func mustEvaluate[T any](p *page, expression string) T {
 	p.t.Helper()
 	v, err := evaluate[T](p, expression)
 	if err != nil {
@@ -161,22 +160,22 @@ func look[T any](p *page, expression string) T {
 	return v
 }
 
-// textOf returns the expression for the text of an element as it is shown; "" if there is none.
-func textOf(selector string) string {
+// textExpr returns an expression for the rendered text of an element. It evaluates to "" if there is no such element.
+func textExpr(selector string) string {
 	return fmt.Sprintf("document.querySelector(%q)?.innerText ?? ''", selector)
 }
 
 // text returns the text of an element.
 func (p *page) text(selector string) string {
 	p.t.Helper()
-	return look[string](p, textOf(selector))
+	return mustEvaluate[string](p, textExpr(selector))
 }
 
-// shows waits until an element shows all of some texts.
+// shows waits until the text of an element contains all of parts.
 func (p *page) shows(selector string, parts ...string) {
 	p.t.Helper()
-	chaos.Until(p.t, seenWithin, fmt.Sprintf("%s to show %q", selector, parts), func() error {
-		shown, err := evaluate[string](p, textOf(selector))
+	chaos.Until(p.t, renderTimeout, fmt.Sprintf("%s to show %q", selector, parts), func() error {
+		shown, err := evaluate[string](p, textExpr(selector))
 		for _, part := range parts {
 			if err == nil && !strings.Contains(shown, part) {
 				err = fmt.Errorf("it shows %q", shown)
@@ -186,10 +185,10 @@ func (p *page) shows(selector string, parts ...string) {
 	})
 }
 
-// holds waits until an expression is true.
+// holds waits until a JavaScript expression is true.
 func (p *page) holds(expression string) {
 	p.t.Helper()
-	chaos.Until(p.t, seenWithin, expression, func() error {
+	chaos.Until(p.t, renderTimeout, expression, func() error {
 		is, err := evaluate[bool](p, "Boolean("+expression+")")
 		if err == nil && !is {
 			err = errors.New("it is not so")
@@ -203,8 +202,8 @@ func (p *page) press(keys string) {
 	p.do(chromedp.KeyEvent(keys))
 }
 
-// strike presses one key that the page takes for itself: then a keyboard types nothing, which press
-// would.
+// strike presses a key that the page handles as a shortcut. Unlike press, it types no character, as with a real
+// keyboard.
 func (p *page) strike(key string) {
 	p.t.Helper()
 	for _, typ := range []input.DispatchKeyEventType{input.DispatchKeyEventTypeRawKeyDown,
@@ -216,7 +215,7 @@ func (p *page) strike(key string) {
 	}
 }
 
-// row is that of a lock or of an election.
-func row(kind, name string) string {
+// rowSelector returns the CSS selector for the table row of a lock or an election.
+func rowSelector(kind, name string) string {
 	return fmt.Sprintf("#%s-rows tr:has(a[href='?%s=%s'])", kind, kind, url.QueryEscape(name))
 }

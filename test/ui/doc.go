@@ -1,15 +1,13 @@
-// Package ui looks at the page of /ui with a real browser, Chromium without a window, on real
-// sidecars.
+// Package ui tests the /ui page in headless Chromium against real sidecars.
 //
-// It is a module of its own, for two reasons. `go test ./...` of the project must not need a
-// browser, and a test of ours does not skip itself: here whoever runs the tests says so, as
-// `make e2e` does. And people who import the client, or
-// vulnerability scanners that read go.mod, need not hear of a browser's remote control. The price
-// is that the requirements of the project stand in this go.mod once more: when they change, run `go
-// mod tidy` here too, which `.ci/run` demands.
+// It is a separate module for two reasons. First, `go test ./...` in the main module must not require a browser, and
+// our tests do not skip themselves, so these have to be run explicitly, as `make e2e` does. Second, users of the
+// client package and vulnerability scanners that read go.mod should not see a browser automation dependency. The cost
+// is that this go.mod repeats the requirements of the main module. When those change, run `go mod tidy` here too;
+// `.ci/run` enforces this.
 //
 //	cd test/ui && go test ./...
 //	cd test/ui && go test -run Pictures -pictures ../../docs/ui
 //
-// The second form makes the pictures of docs/ui.md anew.
+// The second command regenerates the screenshots in docs/ui.md.
 package ui

@@ -26,51 +26,51 @@ import (
 
 var pictures = flag.String("pictures", "", "write the pictures of docs/ui.md into this directory")
 
-// maxPicture keeps the repository light.
-const maxPicture = 150 << 10
+// maxPictureBytes limits the size of a screenshot to keep the repository small.
+const maxPictureBytes = 150 << 10
 
-// view is how a picture looks at the page.
-type view struct {
+// screenshot describes the viewport, color scheme and URL query of one screenshot.
+type screenshot struct {
 	name          string
 	width, height int64
 	scale         float64
 	scheme, query string
-	shows         string // in the page, once it is complete
+	shows         string // text that appears once the page has loaded
 }
 
-// TestPictures: what a busy group looks like, light, dark and on a phone, where nothing may stick
-// out; its past; and when a sidecar has died.
+// TestPictures renders a busy cluster in light mode, in dark mode and on a phone, then its timeline, and then the
+// cluster after a node has been killed. Nothing may overflow the viewport horizontally.
 func TestPictures(t *testing.T) {
 	g := chaos.Start(t, 3)
-	dies := g.Others(g.Leader())[0]
-	n, other := g.Others(dies)[0], g.Others(dies)[1]
+	victim := g.Others(g.Leader())[0]
+	n, other := g.Others(victim)[0], g.Others(victim)[1]
 	acquireMany(t, n, 300)
 	length := 6 * time.Second
 	if *pictures != "" {
 		length = time.Minute
 	}
-	play(t, n, length)
-	furnish(t, n, other)
-	dies.Post("/v1/locks/deploy:shop", "owner", "deploy-bot", "ttl", "20m").Want(t, 201)
+	generateHistory(t, n, length)
+	populateCluster(t, n, other)
+	victim.Post("/v1/locks/deploy:shop", "owner", "deploy-bot", "ttl", "20m").Want(t, 201)
 	const past = "?view=past&search=reports+shop+scheduler"
-	for _, v := range []view{
+	for _, v := range []screenshot{
 		{"light", 1280, 900, 1, "light", "", "Healthy: 3 voters; survives"},
 		{"dark", 1280, 900, 1, "dark", "?lock=billing:invoices", "stuck since noon"},
 		{"phone", 390, 844, 2, "light", "", "Healthy: 3 voters; survives"},
 		{"timeline", 1280, 800, 1, "light", past, "longest wait"},
 		{"timeline-dark", 1280, 800, 1, "dark", past, "longest wait"},
 	} {
-		t.Run(v.name, func(t *testing.T) { v.take(t, open(t, n)) })
+		t.Run(v.name, func(t *testing.T) { v.take(t, openPage(t, n)) })
 	}
-	dies.Kill()
+	victim.Kill()
 	for _, scheme := range []string{"light", "dark"} {
-		v := view{"trouble-" + scheme, 1280, 900, 1, scheme, "?lock=deploy:shop", "the holder may be dead"}
-		t.Run(v.name, func(t *testing.T) { v.take(t, open(t, n)) })
+		v := screenshot{"trouble-" + scheme, 1280, 900, 1, scheme, "?lock=deploy:shop", "the holder may be dead"}
+		t.Run(v.name, func(t *testing.T) { v.take(t, openPage(t, n)) })
 	}
 }
 
-// take looks at the page, and writes the picture if the flag says so.
-func (v view) take(t *testing.T, p *page) {
+// take checks the layout of the page, and writes a screenshot if -pictures is set.
+func (v screenshot) take(t *testing.T, p *page) {
 	t.Helper()
 	if _, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: v.scheme}},
@@ -92,8 +92,8 @@ func (v view) take(t *testing.T, p *page) {
 		picture, err = chromedp.CaptureScreenshot()(ctx, target)
 		return chromedp.Void{}, err
 	})
-	picture = light(t, picture)
-	if len(picture) > maxPicture {
+	picture = quantizePNG(t, picture)
+	if len(picture) > maxPictureBytes {
 		t.Errorf("%s has %d bytes", v.name, len(picture))
 	}
 	if err := os.WriteFile(filepath.Join(*pictures, v.name+".png"), picture, 0o644); err != nil {
@@ -101,9 +101,9 @@ func (v view) take(t *testing.T, p *page) {
 	}
 }
 
-// light is a picture with the 256 colours that it has most of: a page has few, and shades at the
-// edges of letters.
-func light(t *testing.T, picture []byte) []byte {
+// quantizePNG shrinks a PNG by reducing it to its 256 most frequent colors. The page has only a few colors, plus the
+// shades of antialiased text.
+func quantizePNG(t *testing.T, picture []byte) []byte {
 	t.Helper()
 	full, err := png.Decode(bytes.NewReader(picture))
 	if err != nil {
@@ -115,9 +115,9 @@ func light(t *testing.T, picture []byte) []byte {
 			counts[full.At(x, y)]++
 		}
 	}
-	colours := slices.SortedFunc(maps.Keys(counts),
+	colors := slices.SortedFunc(maps.Keys(counts),
 		func(a, b color.Color) int { return cmp.Compare(counts[b], counts[a]) })
-	small := image.NewPaletted(full.Bounds(), color.Palette(colours[:min(256, len(colours))]))
+	small := image.NewPaletted(full.Bounds(), color.Palette(colors[:min(256, len(colors))]))
 	draw.Draw(small, small.Bounds(), full, image.Point{}, draw.Src)
 	var out bytes.Buffer
 	if err := (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, small); err != nil {
@@ -126,8 +126,8 @@ func light(t *testing.T, picture []byte) []byte {
 	return out.Bytes()
 }
 
-// furnish makes a group look as if it were at work.
-func furnish(t *testing.T, n, other *chaos.Node) {
+// populateCluster creates locks, waiters and elections so that the cluster looks busy.
+func populateCluster(t *testing.T, n, other *chaos.Node) {
 	t.Helper()
 	take := func(at *chaos.Node, name, owner, ttl string, more ...string) chaos.Answer {
 		t.Helper()
@@ -137,7 +137,7 @@ func furnish(t *testing.T, n, other *chaos.Node) {
 	n.Admin("DELETE", fmt.Sprintf("/v1/locks/billing:invoices/holders/%d", stuck.Body.Token), "reason",
 		"stuck since noon, ticket 4711", "immediate", "true").Want(t, 200)
 	take(other, "billing:invoices", "billing-7f9c-4", "1s")
-	chaos.Until(t, seenWithin, "a lease to expire", func() error {
+	chaos.Until(t, renderTimeout, "a lease to expire", func() error {
 		if a := n.Get("/v1/locks/billing:invoices"); len(a.Body.Holders) > 0 {
 			return fmt.Errorf("%s", a)
 		}
@@ -151,12 +151,12 @@ func furnish(t *testing.T, n, other *chaos.Node) {
 	}
 	take(other, "schema", "api-0", "30s", "mode", "shared")
 	for _, owner := range []string{"billing-7f9c-1", "billing-7f9c-3"} {
-		other.Hold("/v1/locks/billing:invoices", "owner", owner).Await(seenWithin, "queued")
+		other.Hold("/v1/locks/billing:invoices", "owner", owner).Await(renderTimeout, "queued")
 	}
-	n.Hold("/v1/locks/backup", "owner", "backup@db-1", "ttl", "15s").Await(seenWithin, "held")
-	n.Hold("/v1/locks/billing:invoices", "owner", "billing-7f9c-5").Await(seenWithin, "queued")
+	n.Hold("/v1/locks/backup", "owner", "backup@db-1", "ttl", "15s").Await(renderTimeout, "held")
+	n.Hold("/v1/locks/billing:invoices", "owner", "billing-7f9c-5").Await(renderTimeout, "queued")
 	export := n.Hold("/v1/locks/export", "owner", "export@db-1")
-	export.Await(seenWithin, "held")
+	export.Await(renderTimeout, "held")
 	export.Close()
 	for i, owner := range []string{"web-0", "web-1", "web-2"} {
 		n.Post("/v1/elections/scheduler", "owner", owner, "value", "10.0.0."+strconv.Itoa(i+1)+":8080", "ttl", "2m").Want(t,

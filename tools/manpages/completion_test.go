@@ -17,29 +17,29 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(chaos.Main(m)) }
 
-// completed are the first words that each shell offers for what was typed.
-var completed = map[string]string{
+// wantCompletions maps a partial command line to the first completion that every shell must offer.
+var wantCompletions = map[string]string{
 	"sidelock st":           "status",
 	"sidelock status --re":  "--ready",
 	"sidelock completion f": "fish",
 }
 
-// bashCompletion is the library that cobra's script for bash needs.
+// bashCompletion is the library that cobra's bash script requires.
 const bashCompletion = "/usr/share/bash-completion/bash_completion"
 
 func TestCompletion_Bash_OffersWords(t *testing.T) {
 	testenv.Require(t, "bash")
-	file := filepath.Join(written(t), "sidelock.bash")
+	file := filepath.Join(generateFiles(t), "sidelock.bash")
 	if _, err := os.Stat(bashCompletion); err != nil {
 		testenv.Unavailable(t, "bash-completion is not installed")
 	}
 	const script = `source "$1"; source "$2"; COMP_LINE=$3; COMP_POINT=${#3}; COMP_WORDS=($3); COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
 		__start_sidelock 2>/dev/null; printf '%s\n' "${COMPREPLY[@]}"`
-	for typed, want := range completed {
-		wantFirst(t, typed, want, "bash", "-c", script, "bash", bashCompletion, file, typed)
+	for typed, want := range wantCompletions {
+		wantFirstLine(t, typed, want, "bash", "-c", script, "bash", bashCompletion, file, typed)
 	}
-	// Bash completes files itself, and quotes their names.
-	wantFirst(t, "a file", "", "bash", "-c", script, "bash", bashCompletion, file, "sidelock serve --config main")
+	// Bash completes and quotes file names itself.
+	wantFirstLine(t, "a file", "", "bash", "-c", script, "bash", bashCompletion, file, "sidelock serve --config main")
 	out, err := exec.Command("bash", "-c", `source "$1"; complete -p sidelock`, "bash", file).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), " -o default ") {
 		t.Errorf("%q (%v): files are not completed", out, err)
@@ -48,19 +48,18 @@ func TestCompletion_Bash_OffersWords(t *testing.T) {
 
 func TestCompletion_Fish_OffersWords(t *testing.T) {
 	testenv.Require(t, "fish")
-	file := filepath.Join(written(t), "sidelock.fish")
-	for typed, want := range completed {
-		wantFirst(t, typed, want, "fish", "--no-config", "-c",
+	file := filepath.Join(generateFiles(t), "sidelock.fish")
+	for typed, want := range wantCompletions {
+		wantFirstLine(t, typed, want, "fish", "--no-config", "-c",
 			`source $argv[1]; complete -C $argv[2] | string replace -r "\t.*" ""; true`, file, typed)
 	}
 }
 
-// TestCompletion_Zsh_OffersWords types into a terminal: zsh completes nowhere else. The script is
-// sourced first, then loaded from $fpath. The first shell stores what it has found, so that the
-// others start fast.
+// TestCompletion_Zsh_OffersWords types into a pseudoterminal, because zsh completes only there. The script is tested
+// both sourced and loaded from $fpath. The first shell writes a completion dump so that the others start quickly.
 func TestCompletion_Zsh_OffersWords(t *testing.T) {
 	testenv.Require(t, "zsh")
-	dir := written(t)
+	dir := generateFiles(t)
 	file := filepath.Join(dir, "sidelock.zsh")
 	if err := os.Symlink(file, filepath.Join(dir, "_sidelock")); err != nil {
 		t.Fatal(err)
@@ -69,11 +68,11 @@ func TestCompletion_Zsh_OffersWords(t *testing.T) {
 		"sourced":     "autoload -U compinit; compinit -u -d " + dir + "/sourced; source " + file,
 		"from $fpath": "fpath=(" + dir + " $fpath); autoload -U compinit; compinit -u -d " + dir + "/loaded",
 	} {
-		for typed, want := range completed {
+		for typed, want := range wantCompletions {
 			if how != "sourced" && want != "status" {
-				continue // it is the same function
+				continue // both methods load the same function
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), offeredWithin)
+			ctx, cancel := context.WithTimeout(t.Context(), zshTimeout)
 			out, err := exec.CommandContext(ctx, "zsh", "-f", "-c", typeIntoZsh, "zsh", load, typed, want).CombinedOutput()
 			cancel()
 			if err != nil {
@@ -83,11 +82,11 @@ func TestCompletion_Zsh_OffersWords(t *testing.T) {
 	}
 }
 
-// offeredWithin is how long zsh may take to complete a line.
-const offeredWithin = 30 * time.Second
+// zshTimeout is how long zsh may take to complete a line.
+const zshTimeout = 30 * time.Second
 
-// typeIntoZsh loads the completion ($1), types a line ($2) and a tab, and waits until the line has
-// the completed word ($3).
+// typeIntoZsh is a script that loads the completion ($1), types a line ($2) and a tab, and waits for the completed
+// word ($3) to appear.
 const typeIntoZsh = `
 zmodload zsh/zpty
 zpty shell zsh -f -i
@@ -96,9 +95,9 @@ zpty -r shell out "*loaded*"
 zpty -w -n shell "$2"$'\t'
 zpty -r shell out "*$3*"`
 
-// written returns a directory with the manual pages and the scripts. The scripts ask the program for
-// the words, so written adds that to $PATH.
-func written(t *testing.T) string {
+// generateFiles returns a directory with the manual pages and completion scripts. It also adds sidelock to $PATH,
+// because the scripts run it to get their completions.
+func generateFiles(t *testing.T) string {
 	t.Helper()
 	t.Setenv("PATH", filepath.Dir(chaos.Binary())+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	dir := t.TempDir()
@@ -108,8 +107,8 @@ func written(t *testing.T) string {
 	return dir
 }
 
-// wantFirst fails if the first line that a command prints is another one.
-func wantFirst(t *testing.T, what, want string, command ...string) {
+// wantFirstLine runs a command and checks the first line of its output.
+func wantFirstLine(t *testing.T, what, want string, command ...string) {
 	t.Helper()
 	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
 	if first, _, _ := strings.Cut(string(out), "\n"); err != nil || first != want {

@@ -1,5 +1,5 @@
-// Command manpages writes the files for a release that are made from the command line of sidelock: the
-// manual pages, and the completion scripts of shells.
+// Command manpages generates the manual pages and shell completion scripts for a release from sidelock's command
+// tree.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Command notices prints the licences and notices of all that is linked into the program sidelock,
-// on any system that it is released for. They ask that of whoever hands a binary on; some also that
-// it says where the source is.
+// Command notices prints the licenses and notices of everything that is linked into sidelock on any released
+// platform. The licenses require this of anyone who distributes a binary, and some also require stating where the
+// source is available.
 //
 //	go run ./tools/notices > THIRD_PARTY_NOTICES
 package main
@@ -29,34 +29,35 @@ const preface = `sidelock is made with what is named here, each under the terms 
 Go module of that name and version: "go mod download MODULE@VERSION" fetches it.
 `
 
-// systems are those of tools/release.sh. None links other modules for another processor.
+// systems lists the operating systems that tools/release.sh builds for. The set of linked modules does not depend on
+// the architecture.
 var systems = []string{"linux", "darwin", "windows"}
 
-// terms has the text of a licence or notice, and what it is for.
-type terms map[string][]string
+// licenseIndex maps the text of a license or notice to the components that it covers.
+type licenseIndex map[string][]string
 
-// write prints each text once, below all that it is for.
+// write prints each text once, below the list of components that it covers.
 func write(w io.Writer) error {
-	all := terms{}
-	if err := all.ofGo(); err != nil {
+	licenses := licenseIndex{}
+	if err := licenses.addStdlib(); err != nil {
 		return err
 	}
 	for _, system := range systems {
-		if err := all.ofModules(system); err != nil {
+		if err := licenses.addModules(system); err != nil {
 			return err
 		}
 	}
-	texts := slices.SortedFunc(maps.Keys(all), func(a, b string) int {
-		return cmp.Or(slices.Compare(all[a], all[b]), strings.Compare(a, b))
+	texts := slices.SortedFunc(maps.Keys(licenses), func(a, b string) int {
+		return cmp.Or(slices.Compare(licenses[a], licenses[b]), strings.Compare(a, b))
 	})
 	fmt.Fprint(w, preface)
 	for _, text := range texts {
-		fmt.Fprintf(w, "\n%s\n%s\n\n%s\n", strings.Repeat("=", 80), strings.Join(all[text], "\n"), text)
+		fmt.Fprintf(w, "\n%s\n%s\n\n%s\n", strings.Repeat("=", 80), strings.Join(licenses[text], "\n"), text)
 	}
 	return nil
 }
 
-func (t terms) ofGo() error {
+func (t licenseIndex) addStdlib() error {
 	root, err := exec.Command("go", "env", "GOROOT").Output()
 	if err != nil {
 		return fmt.Errorf("find Go: %w", err)
@@ -65,9 +66,9 @@ func (t terms) ofGo() error {
 	return err
 }
 
-// ofModules adds those of each module that is linked on a system: what lies beside its packages,
-// and above them.
-func (t terms) ofModules(system string) error {
+// addModules adds the license files of every module that is linked on system. It searches each package's directory
+// and its parents up to the module root.
+func (t licenseIndex) addModules(system string) error {
 	list := exec.Command("go", "list", "-deps", "-tags=nomsgpack", "-f",
 		`{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}}|{{.Dir}}|{{$.Dir}}{{end}}{{end}}`,
 		"github.com/sidelock/sidelock")
@@ -81,7 +82,7 @@ func (t terms) ofModules(system string) error {
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Split(strings.TrimSpace(line), "|")
 		if len(fields) != 3 {
-			continue // a package of Go's own library, or of this module
+			continue // a package of the standard library or of this module
 		}
 		module, top, dir := fields[0], fields[1], fields[2]
 		for ; strings.HasPrefix(dir, top); dir = filepath.Dir(dir) {
@@ -100,16 +101,16 @@ func (t terms) ofModules(system string) error {
 	return nil
 }
 
-var legal = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)(\.(txt|md))?$`)
+var licenseFilePattern = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)(\.(txt|md))?$`)
 
-// add takes the texts in a directory, and returns how many there are.
-func (t terms) add(name, dir string) (n int, err error) {
+// add records the license files in dir for the named component and returns how many it found.
+func (t licenseIndex) add(name, dir string) (n int, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return 0, err
 	}
 	for _, f := range files {
-		if f.IsDir() || !legal.MatchString(f.Name()) {
+		if f.IsDir() || !licenseFilePattern.MatchString(f.Name()) {
 			continue
 		}
 		b, err := os.ReadFile(filepath.Join(dir, f.Name()))

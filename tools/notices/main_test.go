@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestNoticesAreThoseOfWhatIsLinked compares the file that goes into each archive and image with
-// what is linked now.
-func TestNoticesAreThoseOfWhatIsLinked(t *testing.T) {
+// TestNotices_MatchLinkedModules checks that the file shipped in every archive and image matches the current
+// dependencies.
+func TestNotices_MatchLinkedModules(t *testing.T) {
 	var now strings.Builder
 	if err := write(&now); err != nil {
 		t.Fatal(err)
@@ -20,7 +20,8 @@ func TestNoticesAreThoseOfWhatIsLinked(t *testing.T) {
 	if now.String() != string(kept) {
 		t.Error("a dependency has changed: run go run ./tools/notices > THIRD_PARTY_NOTICES")
 	}
-	// Two that ask for more than their licence: a notice of its own, and word of where the source is.
+	// Two dependencies require more than their license text: one has its own notice, and the other requires a pointer
+	// to its source.
 	for _, want := range []string{"Prometheus instrumentation library for Go applications", "github.com/hashicorp/raft@v",
 		"MODULE@VERSION"} {
 		if !strings.Contains(now.String(), want) {

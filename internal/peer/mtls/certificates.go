@@ -13,30 +13,30 @@ import (
 	"github.com/sidelock/sidelock/internal/reload"
 )
 
-// loadCertificates makes terms from certificates. It checks this node's certificate like that of a
-// peer, because the peers would refuse it too, and their message would be in another log.
-func loadCertificates(caFile, certFile, keyFile string, now func() time.Time) (*terms, error) {
-	n := &terms{ca: caFile, cert: certFile, now: now, permissions: ReadableByAll(keyFile)}
-	if err := n.loadCAs(caFile); err != nil {
+// loadCertificates builds a tlsState from certificate files. It verifies this node's certificate as it would a
+// peer's, because peers would reject an invalid one too but report it in their own logs.
+func loadCertificates(caFile, certFile, keyFile string, now func() time.Time) (*tlsState, error) {
+	s := &tlsState{caFile: caFile, certFile: certFile, now: now, worldReadable: WorldReadable(keyFile)}
+	if err := s.loadCAs(caFile); err != nil {
 		return nil, err
 	}
-	if err := n.loadOwn(certFile, keyFile); err != nil {
+	if err := s.loadKeyPair(certFile, keyFile); err != nil {
 		return nil, err
 	}
-	if err := n.vet(n.chain()); err != nil {
+	if err := s.verifyPeerChain(s.chain()); err != nil {
 		return nil, fmt.Errorf("this node's certificate in %s would be refused by its peers: it %w", certFile, err)
 	}
-	n.listExpiries()
-	n.configure()
-	return n, nil
+	s.computeExpiries()
+	s.configure()
+	return s, nil
 }
 
-func (n *terms) loadCAs(file string) error {
+func (s *tlsState) loadCAs(file string) error {
 	content, err := readPEM("--peer-tls-ca", file)
 	if err != nil {
 		return err
 	}
-	n.roots = x509.NewCertPool()
+	s.roots = x509.NewCertPool()
 	count := 0
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
 		if strings.HasSuffix(block.Type, "PRIVATE KEY") {
@@ -56,7 +56,7 @@ func (n *terms) loadCAs(file string) error {
 				quote(c.Subject.String()))
 		}
 		count++
-		n.roots.AddCert(c)
+		s.roots.AddCert(c)
 	}
 	if count == 0 {
 		return fmt.Errorf("%s (--peer-tls-ca) holds no certificate in PEM: put those of the CAs there", file)
@@ -64,7 +64,7 @@ func (n *terms) loadCAs(file string) error {
 	return nil
 }
 
-func (n *terms) loadOwn(certFile, keyFile string) error {
+func (s *tlsState) loadKeyPair(certFile, keyFile string) error {
 	cert, err := readPEM("--peer-tls-cert", certFile)
 	if err != nil {
 		return err
@@ -73,34 +73,34 @@ func (n *terms) loadOwn(certFile, keyFile string) error {
 	if err != nil {
 		return err
 	}
-	if n.own, err = tls.X509KeyPair(cert, key); err != nil {
+	if s.keyPair, err = tls.X509KeyPair(cert, key); err != nil {
 		return fmt.Errorf(
 			"%s (--peer-tls-cert) and %s (--peer-tls-key) are no certificate with its private key, which must not be encrypted: %w",
 			certFile, keyFile, err)
 	}
-	if n.name, err = nameIn(n.own.Leaf); err != nil {
+	if s.identity, err = parseIdentity(s.keyPair.Leaf); err != nil {
 		return fmt.Errorf("this node's certificate in %s (--peer-tls-cert) %w", certFile, err)
 	}
 	return nil
 }
 
-// listExpiries sets expiries. Of several ways from this node's certificate to a CA, that of the CA that ends
-// last counts.
-func (n *terms) listExpiries() {
-	ways, _ := n.trace(n.chain(), x509.ExtKeyUsageServerAuth) // vet has found one
-	ca := func(way []*x509.Certificate) *x509.Certificate { return way[len(way)-1] }
-	way := slices.MaxFunc(ways, func(a, b []*x509.Certificate) int { return ca(a).NotAfter.Compare(ca(b).NotAfter) })
-	n.expiries = []Expiry{expiryOf("ca", n.ca, ca(way))}
-	for _, c := range way[:len(way)-1] {
-		n.expiries = append(n.expiries, expiryOf("peer", n.cert, c))
+// computeExpiries sets s.expiries. If several chains lead from this node's certificate to a CA, it uses the one whose
+// CA expires last.
+func (s *tlsState) computeExpiries() {
+	chains, _ := s.buildChains(s.chain(), x509.ExtKeyUsageServerAuth) // verifyPeerChain has already found a chain
+	ca := func(chain []*x509.Certificate) *x509.Certificate { return chain[len(chain)-1] }
+	chain := slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return ca(a).NotAfter.Compare(ca(b).NotAfter) })
+	s.expiries = []Expiry{expiryOf("ca", s.caFile, ca(chain))}
+	for _, c := range chain[:len(chain)-1] {
+		s.expiries = append(s.expiries, expiryOf("peer", s.certFile, c))
 	}
 }
 
 // chain returns this node's certificate and its intermediate certificates.
-func (n *terms) chain() []*x509.Certificate {
-	chain := []*x509.Certificate{n.own.Leaf}
-	for _, raw := range n.own.Certificate[1:] {
-		if c, err := x509.ParseCertificate(raw); err == nil { // a peer cannot parse it either, and uses the others
+func (s *tlsState) chain() []*x509.Certificate {
+	chain := []*x509.Certificate{s.keyPair.Leaf}
+	for _, raw := range s.keyPair.Certificate[1:] {
+		if c, err := x509.ParseCertificate(raw); err == nil { // a peer would also skip one that does not parse
 			chain = append(chain, c)
 		}
 	}
@@ -121,64 +121,64 @@ func readPEM(flag, file string) ([]byte, error) {
 	return content, nil
 }
 
-// Expiry is the end of a certificate in use.
+// Expiry describes when a certificate in use expires.
 type Expiry struct {
-	Use      string // "ca": the CA of this node's certificate; "peer": that one or an intermediate one; "api": the API's
+	Use      string // "ca" (this node's CA), "peer" (its certificate or an intermediate) or "api"
 	File     string
 	NotAfter time.Time
-	Life     time.Duration // from its beginning to NotAfter
+	Lifetime time.Duration // from NotBefore to NotAfter
 }
 
-// Due returns when it is time to replace the certificate: ExpiryWarning before the end, or for the last third
-// of a short life.
-func (e Expiry) Due() time.Time { return e.NotAfter.Add(-min(ExpiryWarning, e.Life/3)) }
+// RenewAt returns the time at which the certificate should be replaced: ExpiryWarning before it expires or, for a
+// short-lived certificate, when a third of its lifetime remains.
+func (e Expiry) RenewAt() time.Time { return e.NotAfter.Add(-min(ExpiryWarning, e.Lifetime/3)) }
 
 func expiryOf(use, file string, c *x509.Certificate) Expiry {
 	return Expiry{use, file, c.NotAfter, c.NotAfter.Sub(c.NotBefore)}
 }
 
-// Expiries lists the ends of this node's certificate and of those that it depends on, that of the CA first.
-// With a secret there are none, because its certificates do not expire.
-func (t *Trust) Expiries() []Expiry { return slices.Clone(t.inForce.Load().expiries) }
+// Expiries lists the expiry of this node's certificate and of those that it depends on, starting with the CA. The
+// list is empty with a shared secret, whose certificates do not expire.
+func (m *Manager) Expiries() []Expiry { return slices.Clone(m.current.Load().expiries) }
 
-// DescribeEnds returns a text about the certificates that have ended, and one about those that end
-// soon. Each says what to do, and is empty if there are none.
-func DescribeEnds(now time.Time, all []Expiry) (ended, soon string) {
-	var over, near []string
-	for _, e := range all {
+// DescribeExpiries returns one message about the certificates that have expired and one about those that expire soon.
+// Each includes the remedy, and is empty if there are no such certificates.
+func DescribeExpiries(now time.Time, expiries []Expiry) (expired, expiring string) {
+	var expiredMsgs, expiringMsgs []string
+	for _, e := range expiries {
 		switch {
 		case now.After(e.NotAfter):
-			over = append(over, fmt.Sprintf("the certificate in %s ended on %s", e.File, e.NotAfter.Format(time.DateOnly)))
-		case now.After(e.Due()):
-			near = append(near, fmt.Sprintf("the certificate in %s ends on %s", e.File, e.NotAfter.Format(time.DateOnly)))
+			expiredMsgs = append(expiredMsgs, fmt.Sprintf("the certificate in %s ended on %s", e.File, e.NotAfter.Format(time.DateOnly)))
+		case now.After(e.RenewAt()):
+			expiringMsgs = append(expiringMsgs, fmt.Sprintf("the certificate in %s ends on %s", e.File, e.NotAfter.Format(time.DateOnly)))
 		}
 	}
-	return joinEnds(over), joinEnds(near)
+	return joinExpiryMessages(expiredMsgs), joinExpiryMessages(expiringMsgs)
 }
 
-func joinEnds(texts []string) string {
+func joinExpiryMessages(texts []string) string {
 	if len(texts) == 0 {
 		return ""
 	}
 	return strings.Join(slices.Compact(texts), ", and ") + ": replace the file, which is read again without a restart"
 }
 
-// remind logs why changed files cannot be used, and which certificates expire soon.
-func (t *Trust) remind(fault error) {
-	if fault != nil {
-		t.log.Error("the new "+t.what+
-			" cannot be used: the old one stays in force until this process ends, and it could not start again", "err", fault)
+// logWarnings logs why changed files could not be loaded and which certificates expire soon.
+func (m *Manager) logWarnings(reloadErr error) {
+	if reloadErr != nil {
+		m.log.Error("the new "+m.credentialKind+
+			" cannot be used: the old one stays in force until this process ends, and it could not start again", "err", reloadErr)
 	}
-	WarnExpiring(t.log, t.now(), t.Expiries())
+	WarnExpiring(m.log, m.now(), m.Expiries())
 }
 
-// WarnExpiring logs what DescribeEnds returns.
-func WarnExpiring(log *slog.Logger, now time.Time, all []Expiry) {
-	ended, soon := DescribeEnds(now, all)
-	if ended != "" {
-		log.Warn("certificates have ended: new connections are refused", "which", ended)
+// WarnExpiring logs the messages from DescribeExpiries as warnings.
+func WarnExpiring(log *slog.Logger, now time.Time, expiries []Expiry) {
+	expired, expiring := DescribeExpiries(now, expiries)
+	if expired != "" {
+		log.Warn("certificates have ended: new connections are refused", "which", expired)
 	}
-	if soon != "" {
-		log.Warn("certificates end soon", "which", soon)
+	if expiring != "" {
+		log.Warn("certificates end soon", "which", expiring)
 	}
 }

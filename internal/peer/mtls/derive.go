@@ -16,45 +16,45 @@ import (
 )
 
 const (
-	// derivation names the purpose and the method. It must never change, because all nodes must
+	// hkdfInfo names the purpose and method of the key derivation. It must never change, because all nodes must
 	// derive the same key.
-	derivation = "sidelock peer CA 1"
-	// secretOrganization marks certificates that come from a secret, for messages.
+	hkdfInfo = "sidelock peer CA 1"
+	// secretOrganization marks certificates that are derived from a secret, for use in error messages.
 	secretOrganization = "sidelock peer secret"
 )
 
-// Certificates from a secret are valid at every time, so that a wrong clock keeps no node out. They
-// prove that a node has the secret. Trust ends when the secret is removed.
+// Certificates derived from a secret are valid at all times, so that a wrong clock cannot lock a node out. They only
+// prove that a node has the secret, and are revoked by removing that secret.
 var (
-	always       = time.Date(1970, time.January, 1, 0, 0, 0, 0, time.UTC)
-	forever      = time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC) // "no end", by RFC 5280
-	whateverTime = func() time.Time { return time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC) }
+	minNotBefore = time.Date(1970, time.January, 1, 0, 0, 0, 0, time.UTC)
+	maxNotAfter  = time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC) // means "no expiration" in RFC 5280
+	fixedTime    = func() time.Time { return time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC) }
 )
 
-// derive makes terms from secrets. It accepts certificates from all of them, and issues with the
-// first.
-func derive(secrets []string) (*terms, error) {
-	n := &terms{roots: x509.NewCertPool(), now: whateverTime}
+// deriveState builds a tlsState that accepts certificates from all of the secrets and issues this node's certificate
+// from the first.
+func deriveState(secrets []string) (*tlsState, error) {
+	s := &tlsState{roots: x509.NewCertPool(), now: fixedTime}
 	for i, secret := range secrets {
 		ca, key, err := deriveCA(secret)
 		if err != nil {
 			return nil, err
 		}
-		n.roots.AddCert(ca)
-		n.accepted = append(n.accepted, ca.Subject.CommonName)
+		s.roots.AddCert(ca)
+		s.secretIDs = append(s.secretIDs, ca.Subject.CommonName)
 		if i == 0 {
-			if n.own, err = issue(ca, key); err != nil {
+			if s.keyPair, err = issueLeaf(ca, key); err != nil {
 				return nil, err
 			}
 		}
 	}
-	n.configure()
-	return n, nil
+	s.configure()
+	return s, nil
 }
 
-// deriveCA returns the CA of a secret. Its name is a digest of its public key, which is no secret.
+// deriveCA returns the CA for a secret. Its name is a digest of its public key, which is not confidential.
 func deriveCA(secret string) (*x509.Certificate, ed25519.PrivateKey, error) {
-	seed, err := hkdf.Key(sha256.New, []byte(secret), nil, derivation, ed25519.SeedSize)
+	seed, err := hkdf.Key(sha256.New, []byte(secret), nil, hkdfInfo, ed25519.SeedSize)
 	if err != nil {
 		return nil, nil, fmt.Errorf("derive the peer CA: %w", err)
 	}
@@ -73,8 +73,8 @@ func deriveCA(secret string) (*x509.Certificate, ed25519.PrivateKey, error) {
 	return ca, key, err
 }
 
-// issue makes the certificate of this process, with a key that never leaves the process.
-func issue(ca *x509.Certificate, caKey ed25519.PrivateKey) (tls.Certificate, error) {
+// issueLeaf creates the certificate for this process, with a key that never leaves the process.
+func issueLeaf(ca *x509.Certificate, caKey ed25519.PrivateKey) (tls.Certificate, error) {
 	public, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return tls.Certificate{}, fmt.Errorf("make the peer key: %w", err)
@@ -99,7 +99,7 @@ func issue(ca *x509.Certificate, caKey ed25519.PrivateKey) (tls.Certificate, err
 // sign makes a certificate that does not expire. If parent is nil, it is self-signed.
 func sign(template, parent *x509.Certificate, public crypto.PublicKey, key ed25519.PrivateKey) (*x509.Certificate,
 	error) {
-	template.NotBefore, template.NotAfter = always, forever
+	template.NotBefore, template.NotAfter = minNotBefore, maxNotAfter
 	if parent == nil {
 		parent = template
 	}

@@ -1,25 +1,22 @@
-// Package mtls decides which peers a node accepts, and encrypts their connections with TLS 1.3
-// and certificates on both sides. It implements [peer.Security].
+// Package mtls authenticates and encrypts peer connections with mutual TLS 1.3. It implements [peer.Security].
 //
-// A [Trust] has one of two sources. Both produce [terms]: this node's certificate, and the CAs
-// that it accepts.
+// A [Manager] loads its credentials from one of two sources. Both yield this node's certificate and the CAs that it
+// accepts.
+//   - A shared secret file for the whole cluster (secret.go). Every node derives the same CA from each secret
+//     (derive.go), so nodes with the same secret accept each other's certificates. A node issues its own certificate
+//     from the first secret's CA and accepts the CAs of all secrets. These certificates do not name a node, because
+//     any node with the secret could issue any name.
+//   - Certificates supplied by the operator (certificates.go). Each names its cluster, and optionally its node, in a
+//     URI of the form sidelock://CLUSTER/NODE (verify.go). The CA may also issue certificates for other purposes;
+//     only those of this node's cluster are accepted.
 //
-//   - One secret file for the whole group (secret.go). Each secret gives a CA (derive.go),
-//     which is the same on every node. So nodes with the same secret accept each other's
-//     certificates. A node issues its own certificate with the CA of the first secret, and
-//     accepts the CAs of all. These certificates name no node, because every node with the
-//     secret could issue any name.
-//   - Your own certificates (certificates.go). Each names its cluster, and may name its node,
-//     as a URI: sidelock://CLUSTER/NODE (judge.go). The CA may also issue certificates for other
-//     purposes. Only those of the own cluster are accepted.
+// Files are reloaded when they change (credentials.go). The new credentials apply to new connections, and [peer.Mux]
+// closes the existing connections that they no longer allow. If a file cannot be used, the old credentials stay in
+// effect and the reason is logged.
 //
-// Changed files are read again (trust.go). New terms apply to new connections. The port then
-// closes the connections that the new terms do not allow. If a file cannot be used, the old
-// terms stay in effect, and the log says why.
+// Every rejection is reported on both sides with its cause and a remedy (verify.go, explain.go). Only the rejecting
+// side knows the exact cause. The other side receives a one-byte TLS alert, so its message lists the possible causes
+// and refers to the rejecting side's log.
 //
-// Each refusal gives the cause and a remedy, on both sides (judge.go, explain.go). The side
-// that refuses knows the cause. The other side gets only an alert of one byte, so its message
-// lists possible causes and refers to the log of the first side.
-//
-// Begin with [FromSecret] or [FromCertificates].
+// Start with [FromSecret] or [FromCertificates].
 package mtls

@@ -13,42 +13,41 @@ import (
 
 const day = 24 * time.Hour
 
-func lasting(d time.Duration) func(*x509.Certificate) {
+func validFor(d time.Duration) func(*x509.Certificate) {
 	return func(c *x509.Certificate) { c.NotAfter = c.NotBefore.Add(d) }
 }
 
-func TestExpiriesListWhatEnds(t *testing.T) {
-	ca, next := newAuthority(t, "ca", nil, lasting(1000*day)), newAuthority(t, "next", nil, lasting(2000*day))
-	between := newAuthority(t, "between", ca, lasting(500*day))
-	node := between.issue("sidelock://prod", lasting(100*day))
-	node.cert += between.pem
-	f := newFiles(t, node, ca, next)
+func TestExpiries_ListsWholeChain(t *testing.T) {
+	ca, next := newTestCA(t, "ca", nil, validFor(1000*day)), newTestCA(t, "next", nil, validFor(2000*day))
+	intermediate := newTestCA(t, "between", ca, validFor(500*day))
+	node := intermediate.issue("sidelock://prod", validFor(100*day))
+	node.cert += intermediate.pem
+	f := newCertFiles(t, node, ca, next)
 	tr, _, _ := f.open(t)
 	var got []string
 	for _, e := range tr.Expiries() {
-		got = append(got, e.Use+" "+e.File+" "+stamp(e.NotAfter))
+		got = append(got, e.Use+" "+e.File+" "+formatTime(e.NotAfter))
 	}
-	want := []string{"ca " + f.ca + " " + stamp(ca.cert.NotAfter),
-		"peer " + f.cert + " " + stamp(tr.inForce.Load().own.Leaf.NotAfter), "peer " + f.cert + " " + stamp(between.cert.NotAfter)}
+	want := []string{"ca " + f.ca + " " + formatTime(ca.cert.NotAfter),
+		"peer " + f.cert + " " + formatTime(tr.current.Load().keyPair.Leaf.NotAfter), "peer " + f.cert + " " + formatTime(intermediate.cert.NotAfter)}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q\nnot\n%q", got, want)
 	}
-	if e := bySecret(t, oldSecret).Expiries(); len(e) != 0 {
+	if e := managerFromSecrets(t, oldSecret).Expiries(); len(e) != 0 {
 		t.Errorf("a secret ends: %v", e)
 	}
 }
 
-// TestEndOfACertificateIsSaidDailyBeforeAndAfter, in fake time.
-func TestEndOfACertificateIsSaidDailyBeforeAndAfter(t *testing.T) {
+func TestExpiryWarning_LoggedDailyBeforeAndAfterExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ca := newAuthority(t, "ca", nil, lasting(1000*day))
-		f := newFiles(t, ca.issue("sidelock://prod", lasting(100*day)), ca)
-		log := newRecords()
+		ca := newTestCA(t, "ca", nil, validFor(1000*day))
+		f := newCertFiles(t, ca.issue("sidelock://prod", validFor(100*day)), ca)
+		log := newLogRecorder()
 		ctx, cancel := context.WithCancel(t.Context())
-		tr, err := FromCertificates(ctx, f.ca, f.cert, f.key, slog.New(log), PollEvery(time.Hour))
+		tr, err := FromCertificates(ctx, f.ca, f.cert, f.key, slog.New(log), withPollInterval(time.Hour))
 		must(t, err)
 		soon := func() int { return log.count("WARN certificates end soon", f.cert, "without a restart") }
-		time.Sleep(85*day + time.Minute) // an hour of the hundred days was over at the start
+		time.Sleep(85*day + time.Minute) // the certificate was already an hour old at the start
 		synctest.Wait()
 		if n := soon(); n != 0 {
 			t.Errorf("said %d times with more than %v left:\n%s", n, ExpiryWarning, log.text())
@@ -63,7 +62,7 @@ func TestEndOfACertificateIsSaidDailyBeforeAndAfter(t *testing.T) {
 		if n := log.count("WARN certificates have ended", f.cert, "replace the file"); n != 3 {
 			t.Errorf("said %d times in 3 days after the end:\n%s", n, log.text())
 		}
-		f.show(t, ca.issue("sidelock://prod", lasting(100*day)))
+		f.writeKeyPair(t, ca.issue("sidelock://prod", validFor(100*day)))
 		time.Sleep(20 * day)
 		synctest.Wait()
 		if n := log.count("WARN"); n != 17 {
@@ -74,8 +73,8 @@ func TestEndOfACertificateIsSaidDailyBeforeAndAfter(t *testing.T) {
 	})
 }
 
-func TestShortLivedCertificatesAreWarnedOfInTheirLastThird(t *testing.T) {
-	ca := newAuthority(t, "ca", nil, lasting(1000*day))
+func TestExpiryWarning_ShortLivedCertificate_StartsInLastThird(t *testing.T) {
+	ca := newTestCA(t, "ca", nil, validFor(1000*day))
 	for _, m := range []struct {
 		life, left time.Duration
 		want       int
@@ -83,7 +82,7 @@ func TestShortLivedCertificatesAreWarnedOfInTheirLastThird(t *testing.T) {
 		{6 * day, 5 * day, 0}, {6 * day, 3 * day, 0}, {6 * day, day, 1},
 		{42 * day, 13 * day, 1}, {365 * day, 15 * day, 0}, {365 * day, 13 * day, 1},
 	} {
-		f := newFiles(t, ca.issue("sidelock://prod", func(c *x509.Certificate) {
+		f := newCertFiles(t, ca.issue("sidelock://prod", func(c *x509.Certificate) {
 			c.NotAfter = time.Now().Add(m.left)
 			c.NotBefore = c.NotAfter.Add(-m.life)
 		}), ca)
@@ -94,29 +93,29 @@ func TestShortLivedCertificatesAreWarnedOfInTheirLastThird(t *testing.T) {
 	}
 }
 
-// openssl issues certificates that end after their CA.
-func TestExpiries_TwoCAs_TheOwnOneCounts(t *testing.T) {
-	old := newAuthority(t, "old", nil, func(c *x509.Certificate) {
+// openssl issues certificates that expire after their CA.
+func TestExpiries_TwoCAs_UsesIssuingCA(t *testing.T) {
+	old := newTestCA(t, "old", nil, func(c *x509.Certificate) {
 		c.NotBefore, c.NotAfter = time.Now().Add(-995*day), time.Now().Add(5*day)
 	})
-	next := newAuthority(t, "next", nil, lasting(1000*day))
+	next := newTestCA(t, "next", nil, validFor(1000*day))
 	for _, c := range []struct {
-		own  *authority
+		own  *testCA
 		want int
 	}{{old, 1}, {next, 0}} {
-		f := newFiles(t, c.own.issue("sidelock://prod", lasting(365*day)), old, next)
+		f := newCertFiles(t, c.own.issue("sidelock://prod", validFor(365*day)), old, next)
 		tr, log, _ := f.open(t)
 		if n := log.count("WARN certificates end soon", f.ca); n != c.want {
 			t.Errorf("with a certificate from %s, said %d times", c.own.cert.Subject, n)
 		}
-		due := slices.ContainsFunc(tr.Expiries(), func(e Expiry) bool { return time.Now().After(e.Due()) })
+		due := slices.ContainsFunc(tr.Expiries(), func(e Expiry) bool { return time.Now().After(e.RenewAt()) })
 		if due != (c.want > 0) {
 			t.Errorf("with a certificate from %s, the metrics and the log differ", c.own.cert.Subject)
 		}
 	}
 }
 
-func TestDescribeEnds_EachAge_IsEndedSoonOrNothing(t *testing.T) {
+func TestDescribeExpiries_ClassifiesByRemainingLifetime(t *testing.T) {
 	now := time.Date(2030, 5, 1, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		all         []Expiry
@@ -129,7 +128,7 @@ func TestDescribeEnds_EachAge_IsEndedSoonOrNothing(t *testing.T) {
 		"ended":        {all: []Expiry{{"api", "a.crt", now.Add(-day), 90 * day}}, ended: "a.crt ended on 2030-04-30"},
 		"the CA":       {all: []Expiry{{"ca", "ca.crt", now.Add(-day), 900 * day}}, ended: "ca.crt ended on 2030-04-30"},
 	} {
-		ended, soon := DescribeEnds(now, c.all)
+		ended, soon := DescribeExpiries(now, c.all)
 		for _, text := range [][2]string{{ended, c.ended}, {soon, c.soon}} {
 			if (text[0] == "") != (text[1] == "") || !strings.Contains(text[0], text[1]) {
 				t.Errorf("%s: ended %q, soon %q", name, ended, soon)
@@ -138,14 +137,14 @@ func TestDescribeEnds_EachAge_IsEndedSoonOrNothing(t *testing.T) {
 	}
 }
 
-func TestFilesThatStayBrokenAreSaidDaily(t *testing.T) {
+func TestReload_FileStaysInvalid_IsLoggedDaily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := secretFile(t, oldSecret)
-		log := newRecords()
+		log := newLogRecorder()
 		ctx, cancel := context.WithCancel(t.Context())
-		tr, err := FromSecret(ctx, file, slog.New(log), PollEvery(time.Hour))
+		tr, err := FromSecret(ctx, file, slog.New(log), withPollInterval(time.Hour))
 		must(t, err)
-		write(t, file, "short\n")
+		writeFile(t, file, "short\n")
 		time.Sleep(3*day + time.Minute)
 		synctest.Wait()
 		if n := log.count("ERROR the new peer secret cannot be used"); n != 1+3 {

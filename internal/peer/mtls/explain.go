@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// The alerts that a peer sends when it refuses a certificate or protocol (RFC 8446, section 6).
+// The TLS alerts that a peer sends when it rejects a certificate or protocol (RFC 8446, section 6).
 const (
 	alertBadCertificate         = 42
 	alertUnsupportedCertificate = 43
@@ -21,9 +21,9 @@ const (
 	alertNoProtocol             = 120
 )
 
-// alertIn returns the TLS alert in an error of a handshake, a read or a write. crypto/tls does not
-// export the type of the alert, which is a byte.
-func alertIn(err error) (code uint64, ok bool) {
+// alertCode returns the TLS alert in an error from a handshake, read or write. It uses reflection because crypto/tls
+// does not export the alert type, which is a byte.
+func alertCode(err error) (code uint64, ok bool) {
 	op, ok := errors.AsType[*net.OpError](err)
 	if !ok || op.Op != "remote error" {
 		return 0, false
@@ -35,81 +35,80 @@ func alertIn(err error) (code uint64, ok bool) {
 	return v.Uint(), true
 }
 
-// explainHandshake explains a failed handshake. addr is the address that this node called; empty if
-// the other side called.
-func (n *terms) explainHandshake(addr string, err error) error {
-	who, expected := "the caller", "sidelock node"
+// explainHandshake explains a failed handshake. addr is the dialed address, or empty for an inbound connection.
+func (s *tlsState) explainHandshake(addr string, err error) error {
+	remote, expected := "the caller", "sidelock node"
 	if addr != "" {
-		who, expected = "peer "+addr, "sidelock peer port"
+		remote, expected = "peer "+addr, "sidelock peer port"
 	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		// The check of crypto/tls runs before vet, but vet has better messages.
-		if r := n.vet(e.UnverifiedCertificates); r != nil {
+		// crypto/tls verifies the chain first, but verifyPeerChain has better messages.
+		if r := s.verifyPeerChain(e.UnverifiedCertificates); r != nil {
 			err = r
 		}
 	}
-	if r, ok := errors.AsType[*refusal](err); ok {
-		return fmt.Errorf("%s is not trusted: its certificate %w", who, r)
+	if r, ok := errors.AsType[*verifyError](err); ok {
+		return fmt.Errorf("%s is not trusted: its certificate %w", remote, r)
 	}
-	if code, ok := alertIn(err); ok {
-		return n.explainAlert(who, code, err)
+	if code, ok := alertCode(err); ok {
+		return s.explainAlert(remote, code, err)
 	}
-	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlain(e.RecordHeader[:]) {
-		return fmt.Errorf("%s speaks plaintext, and this node TLS: %s", who, n.setUpAlike())
+	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintext(e.RecordHeader[:]) {
+		return fmt.Errorf("%s speaks plaintext, and this node TLS: %s", remote, s.mismatchHint())
 	}
 	return fmt.Errorf(
 		"the TLS handshake with %s failed: it hangs, is stopping, at its limit of connections, or no %s, set up like this one: %w",
-		who, expected, err)
+		remote, expected, err)
 }
 
-func (t *Trust) Explain(c net.Conn, addr string, err error) error {
-	n := t.inForce.Load()
-	if secured, ok := c.(*conn); ok {
-		n = secured.under
+func (m *Manager) ExplainError(c net.Conn, addr string, err error) error {
+	s := m.current.Load()
+	if secured, ok := c.(*tlsConn); ok {
+		s = secured.state
 	}
-	who := "peer " + addr
-	if code, ok := alertIn(err); ok {
-		return n.explainAlert(who, code, err)
+	remote := "peer " + addr
+	if code, ok := alertCode(err); ok {
+		return s.explainAlert(remote, code, err)
 	}
 	return fmt.Errorf(
 		"%s gave no answer to the hello: it hangs, is stopping, or refused this node's certificate, and then its log says why: %w",
-		who, err)
+		remote, err)
 }
 
-// explainAlert explains an alert of a peer about this node's certificate. An alert is one byte and
-// can have several causes. The exact one is in the log of the peer.
-func (n *terms) explainAlert(who string, code uint64, err error) error {
-	own := n.own.Leaf
+// explainAlert explains a peer's alert about this node's certificate. An alert is a single byte and can have several
+// causes; the exact one is in the peer's log.
+func (s *tlsState) explainAlert(remote string, code uint64, err error) error {
+	leaf := s.keyPair.Leaf
 	switch code {
 	case alertNoProtocol:
 		return fmt.Errorf(
-			"%s speaks TLS, but not as a sidelock peer port does: it is another service's, or sidelock's API; correct --join (%w)", who, err)
+			"%s speaks TLS, but not as a sidelock peer port does: it is another service's, or sidelock's API; correct --join (%w)", remote, err)
 	case alertBadCertificate, alertUnsupportedCertificate, alertCertificateExpired, alertCertificateUnknown,
 		alertUnknownCA, alertCertificateRequired:
 	default:
-		return fmt.Errorf("%s broke off: its log says why (%w)", who, err)
+		return fmt.Errorf("%s broke off: its log says why (%w)", remote, err)
 	}
-	if n.accepted != nil {
+	if s.secretIDs != nil {
 		return fmt.Errorf(
 			"%s refused this node's certificate, which comes from the secret %s: it has another secret, or goes by certificates; give both the same --peer-secret-file (%w)",
-			who, n.accepted[0], err)
+			remote, s.secretIDs[0], err)
 	}
 	switch code {
 	case alertUnknownCA:
 		return fmt.Errorf(
 			"%s does not know the CA of this node's certificate in %s (issuer %s): add that CA to the file of --peer-tls-ca there, or issue a certificate from one that it knows (%w)",
-			who, n.cert, quote(own.Issuer.String()), err)
+			remote, s.certFile, quote(leaf.Issuer.String()), err)
 	case alertCertificateExpired:
-		now := n.now()
+		now := s.now()
 		remedy := "correct the clock that is wrong, here or there, or replace the CA's; its log says which"
-		if now.After(own.NotAfter) {
+		if now.After(leaf.NotAfter) {
 			remedy = "issue a new one, which a running sidecar reads by itself"
 		}
 		return fmt.Errorf(
 			"%s finds this node's certificate in %s, or that of its CA, out of date: it is valid from %s to %s, and this clock says %s: %s (%w)",
-			who, n.cert, stamp(own.NotBefore), stamp(own.NotAfter), stamp(now), remedy, err)
+			remote, s.certFile, formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), remedy, err)
 	}
 	return fmt.Errorf(
 		"%s refused this node's certificate in %s (%s, issuer %s, valid until %s): to it, the certificate is of another cluster, from a CA that is not in its --peer-tls-ca, or out of date; its log says which (%w)",
-		who, n.cert, n.name, quote(own.Issuer.String()), stamp(own.NotAfter), err)
+		remote, s.certFile, s.identity, quote(leaf.Issuer.String()), formatTime(leaf.NotAfter), err)
 }

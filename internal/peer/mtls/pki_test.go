@@ -16,28 +16,28 @@ import (
 	"time"
 )
 
-// authority is a CA of a test.
-type authority struct {
+// testCA is a certificate authority for tests.
+type testCA struct {
 	t    *testing.T
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	pem  string // its certificate, and after it those above it but the root
+	pem  string // its certificate in PEM
 }
 
 var bothUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 
-// newAuthority makes a CA, signed by itself or by the one above.
-func newAuthority(t *testing.T, name string, above *authority, change func(*x509.Certificate)) *authority {
+// newTestCA creates a CA that is signed by parent, or self-signed if parent is nil.
+func newTestCA(t *testing.T, name string, parent *testCA, change func(*x509.Certificate)) *testCA {
 	t.Helper()
-	a := &authority{t: t, key: newKey(t)}
+	a := &testCA{t: t, key: newKey(t)}
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign}
-	if above == nil {
-		a.cert = sealed(t, template, template, a.key, a.key, change)
+	if parent == nil {
+		a.cert = signCertificate(t, template, template, a.key, a.key, change)
 	} else {
-		a.cert = sealed(t, template, above.cert, a.key, above.key, change)
+		a.cert = signCertificate(t, template, parent.cert, a.key, parent.key, change)
 	}
-	a.pem = encode("CERTIFICATE", a.cert.Raw)
+	a.pem = encodePEM("CERTIFICATE", a.cert.Raw)
 	return a
 }
 
@@ -48,8 +48,8 @@ func newKey(t *testing.T) *ecdsa.PrivateKey {
 	return key
 }
 
-// sealed signs a template, valid from an hour ago for a year unless change says otherwise.
-func sealed(t *testing.T, template, parent *x509.Certificate, own, signer *ecdsa.PrivateKey,
+// signCertificate signs a template. Unless change overrides it, the certificate is valid from an hour ago for a year.
+func signCertificate(t *testing.T, template, parent *x509.Certificate, own, signer *ecdsa.PrivateKey,
 	change func(*x509.Certificate)) *x509.Certificate {
 	t.Helper()
 	template.SerialNumber = big.NewInt(time.Now().UnixNano())
@@ -64,15 +64,15 @@ func sealed(t *testing.T, template, parent *x509.Certificate, own, signer *ecdsa
 	return c
 }
 
-func encode(kind string, der []byte) string {
+func encodePEM(kind string, der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 }
 
-// issued is a certificate and its key, in PEM.
-type issued struct{ cert, key string }
+// pemKeyPair is a certificate and its key in PEM.
+type pemKeyPair struct{ cert, key string }
 
-// issue makes a node's certificate; uri "" leaves its name out.
-func (a *authority) issue(uri string, change func(*x509.Certificate)) issued {
+// issue creates a node certificate. If uri is empty, the certificate has no identity.
+func (a *testCA) issue(uri string, change func(*x509.Certificate)) pemKeyPair {
 	a.t.Helper()
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: "a node"}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: bothUsages}
@@ -82,69 +82,69 @@ func (a *authority) issue(uri string, change func(*x509.Certificate)) issued {
 		template.URIs = []*url.URL{u}
 	}
 	key := newKey(a.t)
-	c := sealed(a.t, template, a.cert, key, a.key, change)
+	c := signCertificate(a.t, template, a.cert, key, a.key, change)
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	must(a.t, err)
-	return issued{encode("CERTIFICATE", c.Raw), encode("PRIVATE KEY", der)}
+	return pemKeyPair{encodePEM("CERTIFICATE", c.Raw), encodePEM("PRIVATE KEY", der)}
 }
 
-// files are those of one node.
-type files struct{ ca, cert, key string }
+// certFiles holds the paths of one node's certificate files.
+type certFiles struct{ ca, cert, key string }
 
-func newFiles(t *testing.T, node issued, cas ...*authority) files {
+func newCertFiles(t *testing.T, node pemKeyPair, cas ...*testCA) certFiles {
 	t.Helper()
 	dir := t.TempDir()
-	f := files{filepath.Join(dir, "ca.crt"), filepath.Join(dir, "node.crt"), filepath.Join(dir, "node.key")}
-	f.accept(t, cas...)
-	f.show(t, node)
+	f := certFiles{filepath.Join(dir, "ca.crt"), filepath.Join(dir, "node.crt"), filepath.Join(dir, "node.key")}
+	f.writeCAs(t, cas...)
+	f.writeKeyPair(t, node)
 	return f
 }
 
-func (f files) accept(t *testing.T, cas ...*authority) {
+func (f certFiles) writeCAs(t *testing.T, cas ...*testCA) {
 	t.Helper()
 	all := ""
 	for _, a := range cas {
 		all += a.pem
 	}
-	write(t, f.ca, all)
+	writeFile(t, f.ca, all)
 }
 
-func (f files) show(t *testing.T, node issued) {
+func (f certFiles) writeKeyPair(t *testing.T, node pemKeyPair) {
 	t.Helper()
-	write(t, f.cert, node.cert)
-	write(t, f.key, node.key)
+	writeFile(t, f.cert, node.cert)
+	writeFile(t, f.key, node.key)
 }
 
-func (f files) open(t *testing.T, opts ...Option) (*Trust, *records, <-chan struct{}) {
+func (f certFiles) open(t *testing.T, opts ...Option) (*Manager, *logRecorder, <-chan struct{}) {
 	t.Helper()
-	return trusting(t, func(log *slog.Logger) (*Trust, error) {
+	return openManager(t, func(log *slog.Logger) (*Manager, error) {
 		return FromCertificates(t.Context(), f.ca, f.cert, f.key, log, opts...)
 	})
 }
 
-func byCertificate(t *testing.T, node issued, cas ...*authority) *Trust {
+func managerFromCertificate(t *testing.T, node pemKeyPair, cas ...*testCA) *Manager {
 	t.Helper()
-	tr, _, _ := newFiles(t, node, cas...).open(t)
+	tr, _, _ := newCertFiles(t, node, cas...).open(t)
 	return tr
 }
 
-// clockAt is a node's clock that is off by d.
-func clockAt(d time.Duration) Option {
+// withClockOffset skews a node's clock by d.
+func withClockOffset(d time.Duration) Option {
 	return func(o *options) { o.now = func() time.Time { return time.Now().Add(d) } }
 }
 
-// careless is a node that shows its certificate without having looked at it, as another program
-// would, and takes those that a node of the cluster would take.
-func careless(t *testing.T, node issued, cluster string, cas ...*authority) *Trust {
+// unvalidatedManager returns a Manager that presents its certificate without validating it, as another program might,
+// and accepts the same peers as a node of the cluster.
+func unvalidatedManager(t *testing.T, node pemKeyPair, cluster string, cas ...*testCA) *Manager {
 	t.Helper()
-	f := newFiles(t, node, cas...)
-	n := &terms{ca: f.ca, cert: f.cert, now: time.Now, name: name{cluster: cluster}}
+	f := newCertFiles(t, node, cas...)
+	n := &tlsState{caFile: f.ca, certFile: f.cert, now: time.Now, identity: certIdentity{cluster: cluster}}
 	must(t, n.loadCAs(f.ca))
 	own, err := tls.LoadX509KeyPair(f.cert, f.key)
 	must(t, err)
-	n.own = own
+	n.keyPair = own
 	n.configure()
-	tr := &Trust{log: slog.New(slog.DiscardHandler), now: time.Now}
-	tr.inForce.Store(n)
+	tr := &Manager{log: slog.New(slog.DiscardHandler), now: time.Now}
+	tr.current.Store(n)
 	return tr
 }

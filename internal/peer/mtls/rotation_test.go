@@ -10,47 +10,46 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// PollEvery sets how often the files are checked for changes.
-func PollEvery(d time.Duration) Option { return func(o *options) { o.every = d } }
+// withPollInterval sets how often the files are checked for changes.
+func withPollInterval(d time.Duration) Option { return func(o *options) { o.pollInterval = d } }
 
-// sidecar is a node whose files a test replaces while it runs.
-type sidecar struct {
-	*node
-	trust   *Trust
-	log     *records // of the trust
+// reloadingNode is a node whose files a test replaces while it is running.
+type reloadingNode struct {
+	*testNode
+	manager *Manager
+	log     *logRecorder // the manager's log
 	changes <-chan struct{}
 }
 
-// threeBySecret starts three nodes with a secret file each.
-func threeBySecret(t *testing.T) ([]*sidecar, []string) {
-	var nodes []*sidecar
+// startSecretNodes starts three nodes with a secret file each.
+func startSecretNodes(t *testing.T) ([]*reloadingNode, []string) {
+	var nodes []*reloadingNode
 	var paths []string
 	for _, name := range []string{"a", "b", "c"} {
 		file := secretFile(t, oldSecret)
-		tr, log, changes := trusting(t, func(log *slog.Logger) (*Trust, error) {
-			return FromSecret(t.Context(), file, log, PollEvery(pollFast))
+		tr, log, changes := openManager(t, func(log *slog.Logger) (*Manager, error) {
+			return FromSecret(t.Context(), file, log, withPollInterval(fastPollInterval))
 		})
-		nodes = append(nodes, &sidecar{startNode(t, name, tr), tr, log, changes})
+		nodes = append(nodes, &reloadingNode{startNode(t, name, tr), tr, log, changes})
 		paths = append(paths, file)
 	}
 	return nodes, paths
 }
 
-func threeByCertificate(t *testing.T, ca *authority) ([]*sidecar, []files) {
-	var nodes []*sidecar
-	var all []files
+func startCertificateNodes(t *testing.T, ca *testCA) ([]*reloadingNode, []certFiles) {
+	var nodes []*reloadingNode
+	var nodeFiles []certFiles
 	for _, name := range []string{"a", "b", "c"} {
-		f := newFiles(t, ca.issue("sidelock://prod/"+name, nil), ca)
-		tr, log, changes := f.open(t, PollEvery(pollFast))
-		nodes = append(nodes, &sidecar{startNode(t, name, tr), tr, log, changes})
-		all = append(all, f)
+		f := newCertFiles(t, ca.issue("sidelock://prod/"+name, nil), ca)
+		tr, log, changes := f.open(t, withPollInterval(fastPollInterval))
+		nodes = append(nodes, &reloadingNode{startNode(t, name, tr), tr, log, changes})
+		nodeFiles = append(nodeFiles, f)
 	}
-	return nodes, all
+	return nodes, nodeFiles
 }
 
-// rotate takes one step on one node after the other. All connect to all all the time, and nothing
-// may be refused.
-func rotate(t *testing.T, nodes []*sidecar, step func(i int)) {
+// rotate applies step to one node at a time. After each, every node must be able to connect to every other.
+func rotate(t *testing.T, nodes []*reloadingNode, step func(i int)) {
 	t.Helper()
 	for i, n := range nodes {
 		step(i)
@@ -58,15 +57,15 @@ func rotate(t *testing.T, nodes []*sidecar, step func(i int)) {
 		for _, a := range nodes {
 			for _, b := range nodes {
 				if a != b {
-					a.mustDial(b.node).Close()
+					a.mustDial(b.testNode).Close()
 				}
 			}
 		}
 	}
 }
 
-func openBetween(nodes []*sidecar) []net.Conn {
-	return []net.Conn{nodes[0].mustDial(nodes[1].node), nodes[1].mustDial(nodes[2].node), nodes[2].mustDial(nodes[0].node)}
+func dialRing(nodes []*reloadingNode) []net.Conn {
+	return []net.Conn{nodes[0].mustDial(nodes[1].testNode), nodes[1].mustDial(nodes[2].testNode), nodes[2].mustDial(nodes[0].testNode)}
 }
 
 func mustAllWork(t *testing.T, conns []net.Conn) {
@@ -76,96 +75,96 @@ func mustAllWork(t *testing.T, conns []net.Conn) {
 	}
 }
 
-func mustAllEnd(t *testing.T, conns []net.Conn) {
+func mustAllBeClosed(t *testing.T, conns []net.Conn) {
 	t.Helper()
 	for _, c := range conns {
-		mustEnd(t, c)
+		mustBeClosed(t, c)
 	}
 }
 
-func TestSecretIsReplacedInThreeStepsAndNobodyIsRefused(t *testing.T) {
-	nodes, paths := threeBySecret(t)
-	first := openBetween(nodes)
+func TestRotation_SecretInThreeSteps_RejectsNoPeer(t *testing.T) {
+	nodes, paths := startSecretNodes(t)
+	first := dialRing(nodes)
 	put := func(secrets ...string) func(int) {
-		return func(i int) { write(t, paths[i], "# rotated\n\n"+strings.Join(secrets, "\n")) }
+		return func(i int) { writeFile(t, paths[i], "# rotated\n\n"+strings.Join(secrets, "\n")) }
 	}
 	rotate(t, nodes, put(oldSecret, newSecret))
 	rotate(t, nodes, put(newSecret, oldSecret))
-	mustAllWork(t, first) // they hold until the secret that they were made by is gone
-	second := openBetween(nodes)
+	mustAllWork(t, first) // they stay open until the secret that they used is removed
+	second := dialRing(nodes)
 	rotate(t, nodes, put(newSecret))
-	mustAllEnd(t, first)
+	mustAllBeClosed(t, first)
 	mustAllWork(t, second)
-	mustAllWork(t, openBetween(nodes))
+	mustAllWork(t, dialRing(nodes))
 	for _, n := range nodes {
 		n.log.await(t, "INFO the new peer secret is in force", "issuing="+fingerprint(t, newSecret), "accepted=["+
 			fingerprint(t, newSecret)+"]")
-		if text := n.log.text() + n.node.log.text(); strings.Contains(text, "WARN") || strings.Contains(text, "ERROR") ||
+		if text := n.log.text() + n.testNode.log.text(); strings.Contains(text, "WARN") || strings.Contains(text, "ERROR") ||
 			strings.Contains(text, oldSecret[:12]) || strings.Contains(text, newSecret[:12]) {
 			t.Errorf("the log of %s:\n%s", n.name, text)
 		}
 	}
 }
 
-// TestRemovedSecretIsOfNoUse: whoever had only that one is out, with the connections that it has.
-func TestRemovedSecretIsOfNoUse(t *testing.T) {
-	nodes, paths := threeBySecret(t)
+// A node that has only the removed secret is locked out and loses its existing connections.
+func TestRotation_RemovedSecret_IsRevoked(t *testing.T) {
+	nodes, paths := startSecretNodes(t)
 	left := nodes[2]
-	in, out := left.mustDial(nodes[0].node), nodes[0].mustDial(left.node)
+	in, out := left.mustDial(nodes[0].testNode), nodes[0].mustDial(left.testNode)
 	for i := range 2 {
-		write(t, paths[i], newSecret+"\n")
+		writeFile(t, paths[i], newSecret+"\n")
 		awaitChange(t, nodes[i].changes)
 	}
-	mustEnd(t, in)
-	mustEnd(t, out)
-	if _, err := left.dial(nodes[0].node); err == nil {
+	mustBeClosed(t, in)
+	mustBeClosed(t, out)
+	if _, err := left.dial(nodes[0].testNode); err == nil {
 		t.Error("let in by the removed secret")
 	}
-	if _, err := nodes[0].dial(left.node); err == nil {
+	if _, err := nodes[0].dial(left.testNode); err == nil {
 		t.Error("called one that only has the removed secret")
 	}
-	mustAllWork(t, []net.Conn{nodes[0].mustDial(nodes[1].node)})
-	nodes[0].node.log.await(t, "peer connection closed", "no longer accepted")
+	mustAllWork(t, []net.Conn{nodes[0].mustDial(nodes[1].testNode)})
+	nodes[0].testNode.log.await(t, "peer connection closed", "no longer accepted")
 }
 
-func TestCAIsReplacedInThreeStepsAndNobodyIsRefused(t *testing.T) {
-	ca, next := newAuthority(t, "old CA", nil, nil), newAuthority(t, "new CA", nil, nil)
-	nodes, all := threeByCertificate(t, ca)
-	first := openBetween(nodes)
-	rotate(t, nodes, func(i int) { all[i].accept(t, ca, next) })
+func TestRotation_CAInThreeSteps_RejectsNoPeer(t *testing.T) {
+	ca, next := newTestCA(t, "old CA", nil, nil), newTestCA(t, "new CA", nil, nil)
+	nodes, nodeFiles := startCertificateNodes(t, ca)
+	first := dialRing(nodes)
+	rotate(t, nodes, func(i int) { nodeFiles[i].writeCAs(t, ca, next) })
 	rotate(t, nodes, func(i int) {
 		node := next.issue("sidelock://prod/"+nodes[i].name, nil)
-		all[i].show(t, node)
+		nodeFiles[i].writeKeyPair(t, node)
 	})
 	mustAllWork(t, first)
-	second := openBetween(nodes)
-	rotate(t, nodes, func(i int) { all[i].accept(t, next) })
-	mustAllEnd(t, first)
+	second := dialRing(nodes)
+	rotate(t, nodes, func(i int) { nodeFiles[i].writeCAs(t, next) })
+	mustAllBeClosed(t, first)
 	mustAllWork(t, second)
-	mustAllWork(t, openBetween(nodes))
+	mustAllWork(t, dialRing(nodes))
 }
 
-// TestConnectionMadeDuringAChangeIsJudgedByTheNewTerms: its handshake ended before the change, and
-// the port came to know of it after the change was told.
-func TestConnectionMadeDuringAChangeIsJudgedByTheNewTerms(t *testing.T) {
-	old, new := bySecret(t, oldSecret), bySecret(t, newSecret)
+// The handshake finishes before the change, but the peer.Mux registers the connection only after it was notified of
+// the change.
+func TestVerifyIdentity_HandshakeRacesReload_UsesNewCredentials(t *testing.T) {
+	old, new := managerFromSecrets(t, oldSecret), managerFromSecrets(t, newSecret)
 	left, right := net.Pipe()
 	defer left.Close()
 	go old.Client(t.Context(), left, "right")
-	s := bySecret(t, oldSecret)
+	s := managerFromSecrets(t, oldSecret)
 	c, err := s.Server(t.Context(), right)
 	must(t, err)
-	must(t, s.Vouches(c, peer.Hello{}))
-	s.inForce.Store(new.inForce.Load())
-	err = s.Vouches(c, peer.Hello{})
-	if err == nil || len(missing(err.Error(), []string{"not trusted any more", "another secret",
+	must(t, s.VerifyIdentity(c, peer.Hello{}))
+	s.current.Store(new.current.Load())
+	err = s.VerifyIdentity(c, peer.Hello{})
+	if err == nil || len(missingSubstrings(err.Error(), []string{"not trusted any more", "another secret",
 		fingerprint(t, oldSecret)})) > 0 {
 		t.Errorf("vouched for: %v", err)
 	}
-	if s.Valid(c) == nil {
+	if s.Revalidate(c) == nil {
 		t.Error("found valid")
 	}
-	if s.Valid(left) == nil || s.Vouches(left, peer.Hello{}) == nil {
+	if s.Revalidate(left) == nil || s.VerifyIdentity(left, peer.Hello{}) == nil {
 		t.Error("a connection that was never secured is valid")
 	}
 }

@@ -10,57 +10,57 @@ import (
 	"github.com/sidelock/sidelock/internal/reload"
 )
 
-// howToMake ends every error about a secret.
-const howToMake = "make one with: openssl rand -base64 32"
+// secretHint is appended to errors about a secret.
+const secretHint = "make one with: openssl rand -base64 32"
 
-// loadSecret makes terms from a file of secrets, one a line.
-func loadSecret(file string) (*terms, error) {
+// loadSecret builds a tlsState from a file with one secret per line.
+func loadSecret(file string) (*tlsState, error) {
 	content, err := reload.Read(file)
 	if err != nil {
 		return nil, fmt.Errorf("the file of the peer secret cannot be read: %w; correct --peer-secret-file, or %s", err,
-			howToMake)
+			secretHint)
 	}
 	secrets, err := parseSecrets(string(content))
 	if err != nil {
 		return nil, fmt.Errorf("%s is no file of peer secrets: %w", file, err)
 	}
-	n, err := derive(secrets)
+	s, err := deriveState(secrets)
 	if err != nil {
 		return nil, err
 	}
-	n.permissions = ReadableByAll(file)
-	return n, nil
+	s.worldReadable = WorldReadable(file)
+	return s, nil
 }
 
-// parseSecrets returns the secrets of a file, the issuing one first. Its errors name line numbers
-// and never show a secret.
+// parseSecrets returns the secrets in a file, starting with the one used for issuing. Its errors refer to line
+// numbers and never reveal a secret.
 func parseSecrets(content string) ([]string, error) {
 	if strings.Contains(content, "-----BEGIN ") {
 		return nil,
 			errors.New("it is in PEM, as certificates and keys are: those belong to --peer-tls-ca, --peer-tls-cert and --peer-tls-key; " +
-				howToMake)
+				secretHint)
 	}
-	if i := strings.IndexFunc(content, notText); i >= 0 {
+	if i := strings.IndexFunc(content, isNonText); i >= 0 {
 		return nil,
 			fmt.Errorf(
 				"line %d has something in it that is not printable ASCII: secrets are text, which is the same on every machine; %s",
-				1+strings.Count(content[:i], "\n"), howToMake)
+				1+strings.Count(content[:i], "\n"), secretHint)
 	}
 	var secrets []string
-	number := 0
+	lineNum := 0
 	for line := range strings.Lines(content) {
-		number++
+		lineNum++
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") || slices.Contains(secrets, line) {
 			continue
 		}
-		if fault := Weakness(line); fault != "" {
-			return nil, fmt.Errorf("the secret in line %d %s; %s", number, fault, howToMake)
+		if weakness := Weakness(line); weakness != "" {
+			return nil, fmt.Errorf("the secret in line %d %s; %s", lineNum, weakness, secretHint)
 		}
 		secrets = append(secrets, line)
 	}
 	if len(secrets) == 0 {
-		return nil, errors.New("it has no secret in it, only comments or nothing; " + howToMake)
+		return nil, errors.New("it has no secret in it, only comments or nothing; " + secretHint)
 	}
 	if len(secrets) > MaxSecrets {
 		return nil, fmt.Errorf("it has %d secrets, at most %d: remove those that no node issues with any more", len(secrets),
@@ -69,11 +69,11 @@ func parseSecrets(content string) ([]string, error) {
 	return secrets, nil
 }
 
-func notText(r rune) bool { return (r < ' ' || r > '~') && r != '\n' && r != '\r' && r != '\t' }
+func isNonText(r rune) bool { return (r < ' ' || r > '~') && r != '\n' && r != '\r' && r != '\t' }
 
-// Weakness returns an obvious weakness of a secret or API key; "" if it finds none. An attacker who
-// reaches the peer port can test guesses offline against this node's certificate. So a secret must be
-// random. Weakness cannot prove that, but it finds typical typed secrets.
+// Weakness describes an obvious weakness of a secret or API key, or returns "" if it finds none. A secret must be
+// random, because an attacker who can reach the peer port can test guesses offline against this node's certificate.
+// Weakness cannot prove randomness, but it catches typical hand-typed secrets.
 func Weakness(s string) string {
 	distinct := map[byte]bool{}
 	steps := 0
@@ -88,11 +88,11 @@ func Weakness(s string) string {
 		return "has = in its midst, and looks like two secrets: end every line, the last of a file too, before another file is appended"
 	case strings.HasPrefix(s, "replace-this"):
 		return "is an example from the documentation"
-	case len(s) < MinSecret:
-		return fmt.Sprintf("has %d characters, at least %d are needed", len(s), MinSecret)
-	case len(distinct) < minDistinct:
+	case len(s) < MinSecretLength:
+		return fmt.Sprintf("has %d characters, at least %d are needed", len(s), MinSecretLength)
+	case len(distinct) < minDistinctChars:
 		return fmt.Sprintf("has only %d different characters", len(distinct))
-	case repeats(s):
+	case isPeriodic(s):
 		return "repeats itself"
 	case steps > len(s)/2:
 		return "is mostly a row such as abc or 123"
@@ -100,8 +100,8 @@ func Weakness(s string) string {
 	return ""
 }
 
-// repeats reports whether s consists of one repeated part.
-func repeats(s string) bool {
+// isPeriodic reports whether s consists of one repeated part.
+func isPeriodic(s string) bool {
 	for period := 1; period <= len(s)/2; period++ {
 		if s[period:] == s[:len(s)-period] {
 			return true
@@ -110,8 +110,8 @@ func repeats(s string) bool {
 	return false
 }
 
-// ReadableByAll returns the files that every user may read.
-func ReadableByAll(files ...string) []string {
+// WorldReadable returns those of the files that are accessible to all users.
+func WorldReadable(files ...string) []string {
 	return slices.DeleteFunc(files, func(file string) bool {
 		info, err := os.Stat(file)
 		return err != nil || info.Mode()&0o007 == 0

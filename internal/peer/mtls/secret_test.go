@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestSecretsAreReadOneALine(t *testing.T) {
+func TestParseSecrets_OnePerLine(t *testing.T) {
 	for name, m := range map[string]struct {
 		content string
 		want    []string
@@ -32,7 +32,7 @@ func TestSecretsAreReadOneALine(t *testing.T) {
 	}
 }
 
-func TestSecretsThatAreNoneAreRefusedWithAWayToMakeOne(t *testing.T) {
+func TestFromSecret_InvalidSecret_IsRejectedWithHint(t *testing.T) {
 	many := ""
 	for i := range MaxSecrets + 1 {
 		many += strings.Replace(oldSecret, "q8", "q"+string(rune('A'+i)), 1) + "\n"
@@ -66,7 +66,7 @@ func TestSecretsThatAreNoneAreRefusedWithAWayToMakeOne(t *testing.T) {
 			if name != "too many" {
 				want = append(want, "openssl rand -base64 32")
 			}
-			if gap := missing(err.Error(), want); len(gap) > 0 {
+			if gap := missingSubstrings(err.Error(), want); len(gap) > 0 {
 				t.Errorf("no word of %q in: %v", gap, err)
 			}
 			if strings.Contains(err.Error(), oldSecret[:12]) || strings.Contains(err.Error(), "changeme") {
@@ -75,14 +75,13 @@ func TestSecretsThatAreNoneAreRefusedWithAWayToMakeOne(t *testing.T) {
 		})
 	}
 	if _, err := FromSecret(t.Context(), filepath.Join(t.TempDir(), "none"), nil); err == nil ||
-		len(missing(err.Error(), []string{"cannot be read", "none", "--peer-secret-file", "openssl rand"})) > 0 {
+		len(missingSubstrings(err.Error(), []string{"cannot be read", "none", "--peer-secret-file", "openssl rand"})) > 0 {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestDerivationNeverChanges: nodes of every release must derive the same, or an upgrade tears the
-// group apart.
-func TestDerivationNeverChanges(t *testing.T) {
+// Nodes of every release must derive the same CA, or a rolling upgrade would partition the cluster.
+func TestDeriveCA_IsStableAcrossReleases(t *testing.T) {
 	ca, key, err := deriveCA(oldSecret)
 	must(t, err)
 	if got := hex.EncodeToString(key.Seed()); got != goldenSeed {
@@ -101,10 +100,10 @@ func TestDerivationNeverChanges(t *testing.T) {
 // goldenSeed was computed by another program: HKDF-SHA-256 of oldSecret, without salt.
 const goldenSeed = "3b9cd05a09377c2106f432345b693f3036a77e78df1981f3386afb4d88c8af3b"
 
-func TestFileThatOthersMayReadIsMentioned(t *testing.T) {
+func TestFromSecret_WorldReadableFile_Warns(t *testing.T) {
 	file := secretFile(t, oldSecret)
-	opened := func() *records {
-		_, log, _ := trusting(t, func(log *slog.Logger) (*Trust, error) { return FromSecret(t.Context(), file, log) })
+	opened := func() *logRecorder {
+		_, log, _ := openManager(t, func(log *slog.Logger) (*Manager, error) { return FromSecret(t.Context(), file, log) })
 		return log
 	}
 	if log := opened(); log.count("WARN") != 0 || log.count("INFO peer connections are encrypted", "issuing="+

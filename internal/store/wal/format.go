@@ -11,127 +11,127 @@ import (
 )
 
 const (
-	sector        = 512 // bytes that a disk writes atomically
-	formatVersion = 1   // a later format keeps the places of the version and of the checksum
-	headerBytes   = 4 + 1 + 1 + 2 + 5*8 + 2*4
-	entryBytes    = 4 + 1 + 3*8 + 2*4 // of an entry without data and extensions
-	markBytes     = sector            // of a batch without entries
+	sectorSize       = 512 // bytes that a disk writes atomically
+	formatVersion    = 1   // later formats must keep the offsets of version and checksum
+	headerBytes      = 4 + 1 + 1 + 2 + 5*8 + 2*4
+	entryHeaderBytes = 4 + 1 + 3*8 + 2*4 // size of an entry without data and extensions
+	markerBytes      = sectorSize        // size of a batch without entries
 )
 
-// flagLast is the flag of the last batch of a segment: the next segment follows.
+// flagLast marks the last batch of a segment and indicates that another segment follows.
 const flagLast = 1
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-	order      = binary.LittleEndian
+	byteOrder  = binary.LittleEndian
 )
 
-// header is the header of a batch. On disk, its checksum precedes it.
-type header struct {
-	Version uint8
-	Flags   uint8
-	_       uint16
-	Owner   uint64 // of the log
-	Number  uint64 // of the batch; the next batch has the next number
-	Boot    uint64 // see Log.SetBoot
-	Cut     uint64 // removes the entries from this index on; 0: removes none
-	First   uint64 // index of the first entry, or of the one that follows the first batch of a segment
-	Length  uint32 // of the entries, in bytes
-	Zero    uint32 // sectors behind the first one that are zero
+// batchHeader is the header of a batch. On disk, its checksum precedes it.
+type batchHeader struct {
+	Version      uint8
+	Flags        uint8
+	_            uint16
+	Owner        uint64 // identifies the log
+	Seq          uint64 // sequence number; increases by one per batch
+	BootCount    uint64 // see Log.SetBootCount
+	TruncateFrom uint64 // if not 0, removes the entries from this index on
+	FirstIndex   uint64 // index of the first entry; in a segment's first batch, of the next entry
+	Length       uint32 // total size of the entries in bytes
+	ZeroSectors  uint32 // number of all-zero sectors after the first
 }
 
-func (h header) put(b []byte) {
+func (h batchHeader) put(b []byte) {
 	h.Version = formatVersion
-	_, _ = binary.Encode(b[4:], order, h) // fails only if b is too short
-	order.PutUint32(b, crc32.Checksum(b[4:headerBytes], castagnoli))
+	_, _ = binary.Encode(b[4:], byteOrder, h) // fails only if b is too short
+	byteOrder.PutUint32(b, crc32.Checksum(b[4:headerBytes], castagnoli))
 }
 
-// ErrFormat is the cause of a *DamageError if a later release wrote the log.
+// ErrFormat is the cause of a *CorruptError if a later release wrote the log.
 var ErrFormat = errors.New("has a format that this release does not know")
 
 var errChecksum = errors.New("has a wrong checksum")
 
-func parseHeader(b []byte) (h header, err error) {
-	if len(b) < headerBytes || order.Uint32(b) != crc32.Checksum(b[4:headerBytes], castagnoli) {
+func parseHeader(b []byte) (h batchHeader, err error) {
+	if len(b) < headerBytes || byteOrder.Uint32(b) != crc32.Checksum(b[4:headerBytes], castagnoli) {
 		return h, errChecksum
 	}
 	if b[4] != formatVersion {
 		return h, ErrFormat
 	}
-	_, err = binary.Decode(b[4:], order, &h)
+	_, err = binary.Decode(b[4:], byteOrder, &h)
 	return h, err
 }
 
 // size returns the bytes that the batch takes in its segment.
-func (h header) size() int64 { return align(headerBytes + int64(h.Length)) }
+func (h batchHeader) size() int64 { return align(headerBytes + int64(h.Length)) }
 
-func align(n int64) int64 { return (n + sector - 1) / sector * sector }
+func align(n int64) int64 { return (n + sectorSize - 1) / sectorSize * sectorSize }
 
 // batchSize returns the bytes that a batch with these entries takes in its segment.
 func batchSize(entries []*raft.Log) int64 {
 	size := headerBytes
 	for _, e := range entries {
-		size += entryBytes + len(e.Data) + len(e.Extensions)
+		size += entryHeaderBytes + len(e.Data) + len(e.Extensions)
 	}
 	return align(int64(size))
 }
 
-// encodeBatch encodes a batch into b, whose content it replaces. It returns the header with first,
-// length and zero set.
-func encodeBatch(b []byte, h header, entries []*raft.Log) ([]byte, header) {
+// encodeBatch encodes a batch into b, replacing its content. It also returns the header with FirstIndex, Length and
+// ZeroSectors set.
+func encodeBatch(b []byte, h batchHeader, entries []*raft.Log) ([]byte, batchHeader) {
 	b = append(b[:0], make([]byte, headerBytes)...)
 	for _, e := range entries {
 		b = appendEntry(b, e)
 	}
 	if len(entries) > 0 {
-		h.First = entries[0].Index
+		h.FirstIndex = entries[0].Index
 	}
 	h.Length = uint32(len(b) - headerBytes)
 	b = append(b, make([]byte, align(int64(len(b)))-int64(len(b)))...)
-	h.Zero = zeroSectors(b[sector:])
+	h.ZeroSectors = countZeroSectors(b[sectorSize:])
 	h.put(b)
 	return b, h
 }
 
 func appendEntry(b []byte, e *raft.Log) []byte {
-	at := len(b)
+	start := len(b)
 	b = append(b, 0, 0, 0, 0, byte(e.Type))
-	b = order.AppendUint64(b, e.Index)
-	b = order.AppendUint64(b, e.Term)
-	appended := int64(0) // not known
+	b = byteOrder.AppendUint64(b, e.Index)
+	b = byteOrder.AppendUint64(b, e.Term)
+	appended := int64(0) // 0 means unknown
 	if !e.AppendedAt.IsZero() {
 		appended = e.AppendedAt.UnixMicro()
 	}
-	b = order.AppendUint64(b, uint64(appended))
-	b = order.AppendUint32(b, uint32(len(e.Data)))
-	b = order.AppendUint32(b, uint32(len(e.Extensions)))
+	b = byteOrder.AppendUint64(b, uint64(appended))
+	b = byteOrder.AppendUint32(b, uint32(len(e.Data)))
+	b = byteOrder.AppendUint32(b, uint32(len(e.Extensions)))
 	b = append(append(b, e.Data...), e.Extensions...)
-	order.PutUint32(b[at:], crc32.Checksum(b[at+4:], castagnoli))
+	byteOrder.PutUint32(b[start:], crc32.Checksum(b[start+4:], castagnoli))
 	return b
 }
 
 // entrySize returns the length of the entry at the start of b, without checking the entry.
 func entrySize(b []byte) int64 {
-	if len(b) < entryBytes {
-		return entryBytes
+	if len(b) < entryHeaderBytes {
+		return entryHeaderBytes
 	}
-	return entryBytes + int64(order.Uint32(b[29:])) + int64(order.Uint32(b[33:]))
+	return entryHeaderBytes + int64(byteOrder.Uint32(b[29:])) + int64(byteOrder.Uint32(b[33:]))
 }
 
-func entryTerm(b []byte) uint64 { return order.Uint64(b[13:]) }
+func entryTerm(b []byte) uint64 { return byteOrder.Uint64(b[13:]) }
 
-// parseEntry decodes the entry that is b. The result shares the memory of b.
+// parseEntry decodes b, which must be exactly one entry. The result shares memory with b.
 func parseEntry(b []byte, e *raft.Log) error {
-	if entrySize(b) != int64(len(b)) || order.Uint32(b) != crc32.Checksum(b[4:], castagnoli) {
+	if entrySize(b) != int64(len(b)) || byteOrder.Uint32(b) != crc32.Checksum(b[4:], castagnoli) {
 		return errChecksum
 	}
-	data := entryBytes + int(order.Uint32(b[29:]))
-	*e = raft.Log{Type: raft.LogType(b[4]), Index: order.Uint64(b[5:]), Term: order.Uint64(b[13:])}
-	if at := int64(order.Uint64(b[21:])); at != 0 {
+	data := entryHeaderBytes + int(byteOrder.Uint32(b[29:]))
+	*e = raft.Log{Type: raft.LogType(b[4]), Index: byteOrder.Uint64(b[5:]), Term: byteOrder.Uint64(b[13:])}
+	if at := int64(byteOrder.Uint64(b[21:])); at != 0 {
 		e.AppendedAt = time.UnixMicro(at)
 	}
-	if data > entryBytes {
-		e.Data = b[entryBytes:data:data]
+	if data > entryHeaderBytes {
+		e.Data = b[entryHeaderBytes:data:data]
 	}
 	if len(b) > data {
 		e.Extensions = b[data:]
@@ -139,9 +139,9 @@ func parseEntry(b []byte, e *raft.Log) error {
 	return nil
 }
 
-func zeroSectors(b []byte) (n uint32) {
-	for ; len(b) >= sector; b = b[sector:] {
-		if isZero(b[:sector]) {
+func countZeroSectors(b []byte) (n uint32) {
+	for ; len(b) >= sectorSize; b = b[sectorSize:] {
+		if isZero(b[:sectorSize]) {
 			n++
 		}
 	}

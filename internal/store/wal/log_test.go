@@ -20,11 +20,11 @@ import (
 var crashes = flag.Int("crashes", testenv.Cases(1_000, 3_000), "how many crashes of the log to simulate")
 
 const (
-	owner = 7
-	small = 8 * sector // of a segment in most tests
+	testOwner         = 7
+	smallSegmentBytes = 8 * sectorSize // segment size in most tests
 )
 
-// model is what a log must have.
+// model is the expected content of a log.
 type model struct {
 	boot    uint64
 	entries []*raft.Log
@@ -38,9 +38,9 @@ func (m model) String() string {
 	return s
 }
 
-// read returns the content of a log.
-func read(l *Log) (model, error) {
-	m := model{boot: l.Boot()}
+// readModel returns the content of a log.
+func readModel(l *Log) (model, error) {
+	m := model{boot: l.BootCount()}
 	first, _ := l.FirstIndex()
 	last, _ := l.LastIndex()
 	for i := first; i <= last && i != 0; i++ {
@@ -53,8 +53,8 @@ func read(l *Log) (model, error) {
 	return m, nil
 }
 
-// holds reports whether got is m. Entries that were removed from the beginning can be back.
-func (m model) holds(got model) bool {
+// matches reports whether got equals m, except that entries removed from the start may have reappeared.
+func (m model) matches(got model) bool {
 	more := len(got.entries) - len(m.entries)
 	if got.boot != m.boot || more < 0 || len(m.entries) == 0 && more > 0 {
 		return false
@@ -66,9 +66,9 @@ func randomEntries(rng *rand.Rand, index, term uint64) (entries []*raft.Log) {
 	for range 1 + rng.IntN(4) {
 		e := &raft.Log{Index: index, Term: term, Type: raft.LogType(rng.IntN(3)),
 			AppendedAt: time.UnixMicro(1 + rng.Int64N(1e15))}
-		if n := rng.IntN(3 * sector); n > 0 {
+		if n := rng.IntN(3 * sectorSize); n > 0 {
 			e.Data = make([]byte, n)
-			if rng.IntN(3) > 0 { // else the entry has sectors that are zero
+			if rng.IntN(3) > 0 { // otherwise the entry has all-zero sectors
 				for i := range e.Data {
 					e.Data[i] = byte(rng.Uint32())
 				}
@@ -83,9 +83,9 @@ func randomEntries(rng *rand.Rand, index, term uint64) (entries []*raft.Log) {
 	return entries
 }
 
-// change does a random thing to a log and returns what the log must have afterwards. later means
-// that a crash of the machine may still undo it.
-func change(rng *rand.Rand, l *Log, m model) (_ model, later bool, _ error) {
+// applyRandomOp applies a random operation to a log and returns the expected content afterward. later is true if a
+// machine crash may still undo the operation.
+func applyRandomOp(rng *rand.Rand, l *Log, m model) (_ model, later bool, _ error) {
 	first, last, term := uint64(1), uint64(0), uint64(1)
 	if n := len(m.entries); n > 0 {
 		first, last, term = m.entries[0].Index, m.entries[n-1].Index, m.entries[n-1].Term
@@ -93,7 +93,7 @@ func change(rng *rand.Rand, l *Log, m model) (_ model, later bool, _ error) {
 	switch kind := rng.IntN(10); {
 	case kind == 0:
 		m.boot++
-		return m, false, l.SetBoot(m.boot)
+		return m, false, l.SetBootCount(m.boot)
 	case kind == 1 && last > 0: // a conflict
 		from := first + rng.Uint64N(last-first+1)
 		m.entries = m.entries[:from-first]
@@ -127,40 +127,40 @@ func TestOpen_AfterCrash_HasEveryStoredBatch(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range *crashes {
 		rng := rand.New(rand.NewPCG(uint64(seed), 1))
-		d := newDisk(rng)
-		if err := create(d, owner, small); err != nil {
+		d := newSimDisk(rng)
+		if err := create(d, testOwner, smallSegmentBytes); err != nil {
 			t.Fatal(err)
 		}
 		var m model
-		for range 1 + rng.IntN(4) { // crashes of one log
-			d.how, d.failAt = crash(rng.IntN(3)), d.ops+1+rng.IntN(60)
+		for range 1 + rng.IntN(4) { // several crashes of the same log
+			d.crashKind, d.failAt = crashKind(rng.IntN(3)), d.ops+1+rng.IntN(60)
 			durable, after, later := m, m, false
-			l, err := open(d, owner, small)
+			l, err := open(d, testOwner, smallSegmentBytes)
 			for err == nil {
 				if durable = after; later {
 					durable = m
 				}
 				m = after
-				after, later, err = change(rng, l, m)
+				after, later, err = applyRandomOp(rng, l, m)
 			}
 			if !errors.Is(err, errCrash) {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
-			how := d.how
+			how := d.crashKind
 			d = d.restart()
-			if l, err = open(d, owner, small); err != nil {
+			if l, err = open(d, testOwner, smallSegmentBytes); err != nil {
 				t.Fatalf("seed %d: %v\nbefore %v\nafter  %v", seed, err, m, after)
 			}
-			got, err := read(l)
+			got, err := readModel(l)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 			switch {
-			case after.holds(got):
+			case after.matches(got):
 				seen["after"]++
-			case m.holds(got):
+			case m.matches(got):
 				seen["before"]++
-			case how != killed && durable.holds(got):
+			case how != processKilled && durable.matches(got):
 				seen["durable"]++
 			default:
 				t.Fatalf("seed %d, crash %d:\nbefore %v\nafter  %v\ngot    %v", seed, how, m, after, got)
@@ -174,20 +174,20 @@ func TestOpen_AfterCrash_HasEveryStoredBatch(t *testing.T) {
 	}
 }
 
-// filled returns a closed log of several segments and its content.
-func filled(t *testing.T) (*disk, model) {
+// newFilledLog returns a closed log of several segments and its content.
+func newFilledLog(t *testing.T) (*simDisk, model) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(3, 3))
-	d := newDisk(rng)
-	if err := create(d, owner, small); err != nil {
+	d := newSimDisk(rng)
+	if err := create(d, testOwner, smallSegmentBytes); err != nil {
 		t.Fatal(err)
 	}
-	l, err := open(d, owner, small)
+	l, err := open(d, testOwner, smallSegmentBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := model{boot: 5}
-	err = l.SetBoot(m.boot)
+	err = l.SetBootCount(m.boot)
 	for index := uint64(1); index < 30 && err == nil; {
 		added := randomEntries(rng, index, 1+index/10)
 		m.entries, index = append(m.entries, added...), index+uint64(len(added))
@@ -199,55 +199,55 @@ func filled(t *testing.T) (*disk, model) {
 	return d, m
 }
 
-// checkDamaged verifies that a damaged log is refused by a *DamageError, or whole.
-func checkDamaged(t *testing.T, d *disk, want model, what string) (refused bool) {
+// checkCorrupted verifies that a corrupted log is either rejected with a *CorruptError or read back intact.
+func checkCorrupted(t *testing.T, d *simDisk, want model, what string) (rejected bool) {
 	t.Helper()
-	l, err := open(d.copy(), owner, small)
+	l, err := open(d.clone(), testOwner, smallSegmentBytes)
 	if err == nil {
 		var got model
-		if got, err = read(l); err == nil && want.holds(got) {
+		if got, err = readModel(l); err == nil && want.matches(got) {
 			return false
 		} else if err == nil {
 			t.Errorf("%s: went unnoticed:\ngot  %v\nwant %v", what, got, want)
 			return false
 		}
 	}
-	var damage *DamageError
+	var damage *CorruptError
 	if !errors.As(err, &damage) || damage.File == "" {
 		t.Errorf("%s: %v", what, err)
 	}
 	return true
 }
 
-func TestOpen_BitFlipped_IsRefusedOrHarmless(t *testing.T) {
+func TestOpen_BitFlipped_IsRejectedOrHarmless(t *testing.T) {
 	t.Parallel()
-	d, want := filled(t)
-	refused := 0
+	d, want := newFilledLog(t)
+	rejected := 0
 	for name, f := range d.files {
 		for bit := range len(f.content) * 8 {
-			if at := bit / 8; at%sector > headerBytes+entryBytes && at%64 != bit%8*9 {
+			if at := bit / 8; at%sectorSize > headerBytes+entryHeaderBytes && at%64 != bit%8*9 {
 				continue // every bit of the structure, and one of eight of the data
 			}
 			f.content[bit/8] ^= 1 << (bit % 8)
-			if checkDamaged(t, d, want, fmt.Sprintf("%s, bit %d", name, bit)) {
-				refused++
+			if checkCorrupted(t, d, want, fmt.Sprintf("%s, bit %d", name, bit)) {
+				rejected++
 			}
 			f.content[bit/8] ^= 1 << (bit % 8)
 		}
 	}
-	if refused < 1000 {
-		t.Errorf("only %d damages were refused", refused)
+	if rejected < 1000 {
+		t.Errorf("only %d damages were refused", rejected)
 	}
 }
 
-func TestOpen_FileCutOff_IsRefused(t *testing.T) {
+func TestOpen_FileTruncated_IsRejected(t *testing.T) {
 	t.Parallel()
-	d, want := filled(t)
+	d, want := newFilledLog(t)
 	for name, f := range d.files {
 		whole := f.content
 		for n := range len(whole) {
 			f.content = whole[:n]
-			if !checkDamaged(t, d, want, fmt.Sprintf("%s, %d bytes", name, n)) {
+			if !checkCorrupted(t, d, want, fmt.Sprintf("%s, %d bytes", name, n)) {
 				t.Errorf("%s was accepted with %d of %d bytes", name, n, len(whole))
 			}
 		}
@@ -255,17 +255,17 @@ func TestOpen_FileCutOff_IsRefused(t *testing.T) {
 	}
 }
 
-func TestOpen_SectorZero_IsRefusedUnlessLast(t *testing.T) {
-	d, want := filled(t)
+func TestOpen_SectorZeroed_IsRejectedUnlessLast(t *testing.T) {
+	d, want := newFilledLog(t)
 	for name, f := range d.files {
-		for at := 0; at < len(f.content); at += sector {
+		for at := 0; at < len(f.content); at += sectorSize {
 			whole := slices.Clone(f.content)
-			clear(f.content[at : at+sector])
-			l, err := open(d.copy(), owner, small)
+			clear(f.content[at : at+sectorSize])
+			l, err := open(d.clone(), testOwner, smallSegmentBytes)
 			if err == nil {
-				got, err := read(l)
+				got, err := readModel(l)
 				if err != nil || got.boot != want.boot || len(got.entries) < len(want.entries)-4 {
-					t.Errorf("%s, sector %d: %v %v", name, at/sector, got, err)
+					t.Errorf("%s, sector %d: %v %v", name, at/sectorSize, got, err)
 				}
 			}
 			f.content = whole
@@ -273,26 +273,26 @@ func TestOpen_SectorZero_IsRefusedUnlessLast(t *testing.T) {
 	}
 }
 
-func TestOpen_FilesMixedUp_IsRefused(t *testing.T) {
-	d, want := filled(t)
-	other, _ := filled(t)
+func TestOpen_FilesMixedUp_IsRejected(t *testing.T) {
+	d, want := newFilledLog(t)
+	other, _ := newFilledLog(t)
 	for name := range d.files {
 		for from, f := range d.files {
 			if from != name {
-				mixed := d.copy()
+				mixed := d.clone()
 				mixed.files[name] = f
-				if !checkDamaged(t, mixed, want, from+" as "+name) {
+				if !checkCorrupted(t, mixed, want, from+" as "+name) {
 					t.Errorf("%s was accepted as %s", from, name)
 				}
 			}
 		}
-		lost := d.copy()
+		lost := d.clone()
 		delete(lost.files, name)
-		if l, err := open(lost, owner, small); err == nil && l.Begin() == 1 {
+		if l, err := open(lost, testOwner, smallSegmentBytes); err == nil && l.StartIndex() == 1 {
 			t.Errorf("%s is missing, and the log begins at 1", name)
 		}
-		foreign := other.copy()
-		l, err := open(foreign, owner+1, small)
+		foreign := other.clone()
+		l, err := open(foreign, testOwner+1, smallSegmentBytes)
 		if err == nil {
 			t.Errorf("another node's log was accepted: %v", l)
 		}
@@ -300,11 +300,11 @@ func TestOpen_FilesMixedUp_IsRefused(t *testing.T) {
 }
 
 func TestStoreLogs_OneBatch_SyncsOnce(t *testing.T) {
-	d := newDisk(nil)
-	if err := Create(d, owner); err != nil {
+	d := newSimDisk(nil)
+	if err := Create(d, testOwner); err != nil {
 		t.Fatal(err)
 	}
-	l, err := Open(d, owner)
+	l, err := Open(d, testOwner)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -320,10 +320,9 @@ func TestStoreLogs_OneBatch_SyncsOnce(t *testing.T) {
 	}
 }
 
-// TestSync_AfterFailedSync_Fails: the system reports an error once, and drops what it could not
-// write.
+// The kernel reports a sync error only once, and drops the data that it could not write.
 func TestSync_AfterFailedSync_Fails(t *testing.T) {
-	d, l := opened(t, 1)
+	d, l := newLogWithEntries(t, 1)
 	if err := l.Append([]*raft.Log{{Index: 2, Term: 1}}); err != nil {
 		t.Fatal(err)
 	}
@@ -338,8 +337,8 @@ func TestSync_AfterFailedSync_Fails(t *testing.T) {
 }
 
 func TestStoreLogs_GapOrOldTerm_WritesNothing(t *testing.T) {
-	d, want := filled(t)
-	l, err := open(d, owner, small)
+	d, want := newFilledLog(t)
+	l, err := open(d, testOwner, smallSegmentBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -360,8 +359,8 @@ func TestStoreLogs_GapOrOldTerm_WritesNothing(t *testing.T) {
 }
 
 func TestGetLog_OutsideTheLog_IsNotFound(t *testing.T) {
-	d, want := filled(t)
-	l, err := open(d, owner, small)
+	d, want := newFilledLog(t)
+	l, err := open(d, testOwner, smallSegmentBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -377,8 +376,8 @@ func TestGetLog_OutsideTheLog_IsNotFound(t *testing.T) {
 }
 
 func TestDeleteRange_Compaction_RemovesSegments(t *testing.T) {
-	d, want := filled(t)
-	l, err := open(d, owner, small)
+	d, want := newFilledLog(t)
+	l, err := open(d, testOwner, smallSegmentBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -389,19 +388,19 @@ func TestDeleteRange_Compaction_RemovesSegments(t *testing.T) {
 }
 
 func TestOpen_EmptyDirectory_IsErrNoLog(t *testing.T) {
-	if _, err := Open(newDisk(nil), owner); !errors.Is(err, ErrNoLog) {
+	if _, err := Open(newSimDisk(nil), testOwner); !errors.Is(err, ErrNoLog) {
 		t.Error(err)
 	}
 }
 
-// opened returns a new log with the entries 1 to last, each a batch of one sector.
-func opened(t *testing.T, last uint64) (*disk, *Log) {
+// newLogWithEntries returns a new log with the entries 1 to last, each a batch of one sector.
+func newLogWithEntries(t *testing.T, last uint64) (*simDisk, *Log) {
 	t.Helper()
-	d := newDisk(rand.New(rand.NewPCG(1, 1)))
-	if err := create(d, owner, small); err != nil {
+	d := newSimDisk(rand.New(rand.NewPCG(1, 1)))
+	if err := create(d, testOwner, smallSegmentBytes); err != nil {
 		t.Fatal(err)
 	}
-	l, err := open(d, owner, small)
+	l, err := open(d, testOwner, smallSegmentBytes)
 	for i := uint64(1); i <= last && err == nil; i++ {
 		err = l.StoreLog(&raft.Log{Index: i, Term: 1, Data: []byte{1}})
 	}
@@ -411,44 +410,44 @@ func opened(t *testing.T, last uint64) (*disk, *Log) {
 	return d, l
 }
 
-func TestOpen_ImpossibleAfterCrash_IsRefused(t *testing.T) {
-	for what, damage := range map[string]func(*disk){
-		"last segment is zero": func(d *disk) { clear(d.files[segmentName(2)].content) },
-		"batches are lost before a new segment": func(d *disk) {
-			clear(d.files[segmentName(1)].content[3*sector:])
-			clear(d.files[segmentName(2)].content[sector:])
+func TestOpen_ImpossibleAfterCrash_IsRejected(t *testing.T) {
+	for what, damage := range map[string]func(*simDisk){
+		"last segment is zero": func(d *simDisk) { clear(d.files[segmentName(2)].content) },
+		"batches are lost before a new segment": func(d *simDisk) {
+			clear(d.files[segmentName(1)].content[3*sectorSize:])
+			clear(d.files[segmentName(2)].content[sectorSize:])
 		},
-		"file is one byte too long": func(d *disk) {
+		"file is one byte too long": func(d *simDisk) {
 			f := d.files[segmentName(2)]
 			f.content = append(f.content, 1)
 		},
 	} {
-		d, _ := opened(t, 7) // the second segment has one entry
+		d, _ := newLogWithEntries(t, 7) // the second segment has one entry
 		damage(d)
-		var found *DamageError
-		if _, err := open(d, owner, small); !errors.As(err, &found) {
+		var found *CorruptError
+		if _, err := open(d, testOwner, smallSegmentBytes); !errors.As(err, &found) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 }
 
-func TestBegin_EarlierSegmentLost_IsTheNextEntry(t *testing.T) {
-	d, _ := opened(t, 7)
+func TestStartIndex_EarlierSegmentLost_IsNextEntry(t *testing.T) {
+	d, _ := newLogWithEntries(t, 7)
 	delete(d.files, segmentName(1))
-	clear(d.files[segmentName(2)].content[sector:]) // it has no entry yet
-	l, err := open(d, owner, small)
-	if err != nil || l.Begin() != 7 {
-		t.Errorf("the log begins at %d, %v", l.Begin(), err)
+	clear(d.files[segmentName(2)].content[sectorSize:]) // it has no entry yet
+	l, err := open(d, testOwner, smallSegmentBytes)
+	if err != nil || l.StartIndex() != 7 {
+		t.Errorf("the log begins at %d, %v", l.StartIndex(), err)
 	}
 }
 
 func TestOpen_SegmentLost_RemovesNothing(t *testing.T) {
-	d, _ := filled(t)
+	d, _ := newFilledLog(t)
 	delete(d.files, segmentName(2))
 	before := len(d.files)
-	l, err := open(d, owner, small)
-	if err != nil || l.Begin() == 1 || len(d.files) != before {
-		t.Fatalf("the log begins at %d, %d of %d files are left, %v", l.Begin(), len(d.files), before, err)
+	l, err := open(d, testOwner, smallSegmentBytes)
+	if err != nil || l.StartIndex() == 1 || len(d.files) != before {
+		t.Fatalf("the log begins at %d, %d of %d files are left, %v", l.StartIndex(), len(d.files), before, err)
 	}
 	last, _ := l.LastIndex()
 	if err := l.DeleteRange(1, last-1); err != nil || d.files[segmentName(1)] != nil {
@@ -457,11 +456,11 @@ func TestOpen_SegmentLost_RemovesNothing(t *testing.T) {
 }
 
 func TestOpen_LaterFormat_IsErrFormat(t *testing.T) {
-	d, _ := opened(t, 3)
+	d, _ := newLogWithEntries(t, 3)
 	b := d.files[segmentName(1)].content
 	b[4] = formatVersion + 1
-	order.PutUint32(b, crc32.Checksum(b[4:headerBytes], castagnoli))
-	if _, err := open(d, owner, small); !errors.Is(err, ErrFormat) {
+	byteOrder.PutUint32(b, crc32.Checksum(b[4:headerBytes], castagnoli))
+	if _, err := open(d, testOwner, smallSegmentBytes); !errors.Is(err, ErrFormat) {
 		t.Error(err)
 	}
 }
@@ -479,12 +478,12 @@ func (s slowFile) ReadAt(b []byte, at int64) (int, error) {
 }
 
 func TestStoreLogs_DuringSlowRead_DoesNotWait(t *testing.T) {
-	_, l := opened(t, 3)
+	_, l := newLogWithEntries(t, 3)
 	if err := l.GetLog(1, &raft.Log{}); err != nil {
 		t.Fatal(err)
 	}
-	slow := slowFile{l.read.file, make(chan struct{}), make(chan struct{})}
-	l.read.file = slow
+	slow := slowFile{l.readSegment.file, make(chan struct{}), make(chan struct{})}
+	l.readSegment.file = slow
 	done := make(chan error)
 	go func() { done <- l.GetLog(1, &raft.Log{}) }()
 	<-slow.reading
@@ -500,10 +499,9 @@ func TestStoreLogs_DuringSlowRead_DoesNotWait(t *testing.T) {
 	}
 }
 
-// TestLog_UsedByAll_IsConsistent uses a log as raft does: one goroutine writes, one compacts,
-// others read.
-func TestLog_UsedByAll_IsConsistent(t *testing.T) {
-	_, l := opened(t, 1)
+// This test uses a log as raft does: one goroutine writes, one compacts, and others read.
+func TestLog_ConcurrentUse_IsConsistent(t *testing.T) {
+	_, l := newLogWithEntries(t, 1)
 	const last = 3000
 	var wg sync.WaitGroup
 	for range 3 {

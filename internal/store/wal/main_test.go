@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestMain has the garbage collector run seldom. The simulated disks are small, and it took half of
-// the processor time.
+// TestMain makes the garbage collector run less often. The simulated disks are small, so collection was taking half
+// of the CPU time.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())

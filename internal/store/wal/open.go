@@ -13,40 +13,40 @@ import (
 )
 
 const (
-	suffix  = ".wal"
-	newName = "new" // of a segment that is not complete
+	segmentExt      = ".wal"
+	tempSegmentName = "new" // name of a segment that is still being created
 )
 
-func segmentName(number uint64) string { return fmt.Sprintf("%010d%s", number, suffix) }
+func segmentName(number uint64) string { return fmt.Sprintf("%010d%s", number, segmentExt) }
 
 // ErrNoLog is returned by Open if the directory has no segment.
 var ErrNoLog = errors.New("there is no log")
 
-// Create makes a log in an empty directory. A crash leaves a complete log or none. owner is a
-// number that no other log has.
+// Create creates a log in an empty directory. A crash leaves either a complete log or none. owner must be a number
+// that no other log has.
 func Create(dir Dir, owner uint64) error { return create(dir, owner, segmentBytes) }
 
 func create(dir Dir, owner uint64, size int64) error {
-	l := &Log{dir: dir, owner: owner, size: size}
-	s, err := l.create(1, 0, header{Number: 1})
+	l := &Log{dir: dir, owner: owner, segmentSize: size}
+	s, err := l.createSegment(1, 0, batchHeader{Seq: 1})
 	if err != nil {
 		return err
 	}
 	return s.file.Close()
 }
 
-// Open reads and verifies the whole log. It returns ErrNoLog, a *DamageError, or an error of the
-// disk. It removes the traces of a write that a crash interrupted.
+// Open reads and verifies the whole log, and cleans up after a write that a crash interrupted. It returns ErrNoLog, a
+// *CorruptError or an I/O error.
 func Open(dir Dir, owner uint64) (*Log, error) { return open(dir, owner, segmentBytes) }
 
 func open(dir Dir, owner uint64, size int64) (*Log, error) {
-	l := &Log{dir: dir, owner: owner, size: size}
-	numbers, err := l.list()
+	l := &Log{dir: dir, owner: owner, segmentSize: size}
+	numbers, err := l.listSegments()
 	if err == nil && len(numbers) == 0 {
 		err = ErrNoLog
 	}
 	for i := 0; i < len(numbers) && l.tail == nil && err == nil; i++ {
-		err = l.load(numbers[i], numbers[i+1:])
+		err = l.loadSegment(numbers[i], numbers[i+1:])
 	}
 	if err == nil {
 		err = dir.Sync()
@@ -57,13 +57,13 @@ func open(dir Dir, owner uint64, size int64) (*Log, error) {
 	return l, nil
 }
 
-// list returns the numbers of the segments in order. It omits segments before a gap. A crash during a
-// removal leaves a gap, and the next removal deletes the segments before it. A lost file also leaves a
-// gap: the caller can detect that by Begin.
-func (l *Log) list() (numbers []uint64, err error) {
+// listSegments returns the segment numbers in order, omitting segments before a gap. A crash during a removal leaves
+// such a gap, and the next removal deletes the segments before it. A lost file also leaves a gap, which the caller
+// can detect with StartIndex.
+func (l *Log) listSegments() (numbers []uint64, err error) {
 	names, err := l.dir.List()
 	for _, name := range names {
-		digits, ok := strings.CutSuffix(name, suffix)
+		digits, ok := strings.CutSuffix(name, segmentExt)
 		number, err := strconv.ParseUint(digits, 10, 64)
 		if ok && err == nil && segmentName(number) == name {
 			numbers = append(numbers, number)
@@ -73,7 +73,7 @@ func (l *Log) list() (numbers []uint64, err error) {
 		return nil, err
 	}
 	slices.Sort(numbers)
-	l.oldest = numbers[0]
+	l.oldestSegment = numbers[0]
 	first := len(numbers) - 1
 	for first > 0 && numbers[first-1]+1 == numbers[first] {
 		first--
@@ -81,26 +81,26 @@ func (l *Log) list() (numbers []uint64, err error) {
 	return numbers[first:], nil
 }
 
-// load reads a segment. behind contains the numbers of the segments after it.
-func (l *Log) load(number uint64, behind []uint64) error {
+// loadSegment reads and indexes a segment. following holds the numbers of the segments after it.
+func (l *Log) loadSegment(number uint64, following []uint64) error {
 	s, err := l.openSegment(number)
 	if err != nil {
 		return err
 	}
-	buf, err := l.content(s)
+	buf, err := l.readWholeSegment(s)
 	full := false
 	if err == nil {
 		full, err = l.scan(s, buf)
 	}
 	switch {
 	case err != nil:
-	case full && len(behind) == 0:
-		err = &DamageError{File: segmentName(number + 1), Err: errors.New("is missing")}
-	case !full && len(behind) > 0:
-		err = l.dropPrepared(s, behind)
+	case full && len(following) == 0:
+		err = &CorruptError{File: segmentName(number + 1), Err: errors.New("is missing")}
+	case !full && len(following) > 0:
+		err = l.removePreparedSegment(s, following)
 	}
 	if err == nil {
-		err = s.rewriteEnd(buf)
+		err = s.rewriteTail(buf)
 	}
 	if err == nil && !full {
 		l.tail = s
@@ -109,34 +109,34 @@ func (l *Log) load(number uint64, behind []uint64) error {
 	return errors.Join(err, s.file.Close())
 }
 
-// content reads a whole segment.
-func (l *Log) content(s *segment) ([]byte, error) {
+// readWholeSegment reads a whole segment.
+func (l *Log) readWholeSegment(s *segment) ([]byte, error) {
 	size, err := s.file.Size()
 	if err != nil {
 		return nil, err
 	}
-	if size < l.size || size%sector != 0 {
-		return nil, &DamageError{File: s.name(), Err: fmt.Errorf("is cut off or too long: it has %d bytes", size)}
+	if size < l.segmentSize || size%sectorSize != 0 {
+		return nil, &CorruptError{File: s.name(), Err: fmt.Errorf("is cut off or too long: it has %d bytes", size)}
 	}
 	buf := make([]byte, size)
 	_, err = s.file.ReadAt(buf, 0)
 	return buf, err
 }
 
-// dropPrepared removes the segment that an interrupted write had prepared. It returns an error if
-// anything else follows a segment that is not full: then that segment has lost its end.
-func (l *Log) dropPrepared(s *segment, behind []uint64) error {
-	next, err := l.openSegment(behind[0])
+// removePreparedSegment removes the segment that an interrupted write had prepared. If anything else follows a
+// segment that is not full, that segment has lost its end and an error is returned.
+func (l *Log) removePreparedSegment(s *segment, following []uint64) error {
+	next, err := l.openSegment(following[0])
 	if err != nil {
 		return err
 	}
-	buf, err := l.content(next)
+	buf, err := l.readWholeSegment(next)
 	if err := errors.Join(err, next.file.Close()); err != nil {
 		return err
 	}
 	h, err := parseHeader(buf)
-	if err != nil || h.Number != l.next+1 || len(behind) > 1 || !isZero(buf[sector:]) {
-		return &DamageError{File: s.name(), Err: fmt.Errorf("has lost its end: %s goes on", next.name())}
+	if err != nil || h.Seq != l.nextSeq+1 || len(following) > 1 || !isZero(buf[sectorSize:]) {
+		return &CorruptError{File: s.name(), Err: fmt.Errorf("has lost its end: %s goes on", next.name())}
 	}
 	return l.dir.Remove(next.name())
 }
@@ -144,10 +144,10 @@ func (l *Log) dropPrepared(s *segment, behind []uint64) error {
 // scan reads the batches of a segment. It reports whether the segment is full, so that another one
 // follows.
 func (l *Log) scan(s *segment, buf []byte) (full bool, err error) {
-	for int(s.end) < len(buf) {
-		b := buf[s.end:]
-		if s.end > 0 && isZero(b[:sector]) {
-			return false, l.checkEnd(s, b)
+	for int(s.endOffset) < len(buf) {
+		b := buf[s.endOffset:]
+		if s.endOffset > 0 && isZero(b[:sectorSize]) {
+			return false, l.checkNoLaterBatch(s, b)
 		}
 		h, err := parseHeader(b)
 		if err == nil {
@@ -157,41 +157,41 @@ func (l *Log) scan(s *segment, buf []byte) (full bool, err error) {
 			err = errors.New("reaches beyond the end of the file")
 		}
 		if err != nil {
-			return false, s.damage(err)
+			return false, s.corruptBatchError(err)
 		}
 		batch := b[:h.size()]
 		if err := l.checkEntries(s, h, batch); err != nil {
-			if zeroSectors(batch[sector:]) > h.Zero { // a power cut interrupted the write
-				return false, l.checkEnd(s, b[h.size():])
+			if countZeroSectors(batch[sectorSize:]) > h.ZeroSectors { // torn write from a power failure
+				return false, l.checkNoLaterBatch(s, b[h.size():])
 			}
 			return false, err
 		}
-		l.add(s, h, batch)
+		l.indexBatch(s, h, batch)
 		if h.Flags&flagLast != 0 {
 			return true, nil
 		}
 	}
-	return false, s.damage(errors.New("is missing"))
+	return false, s.corruptBatchError(errors.New("is missing"))
 }
 
-// damage returns the error for a damaged batch.
-func (s *segment) damage(err error) error {
-	return &DamageError{File: s.name(), Err: fmt.Errorf("the batch at byte %d %w", s.end, err)}
+// corruptBatchError returns the error for a corrupt batch at s.endOffset.
+func (s *segment) corruptBatchError(err error) error {
+	return &CorruptError{File: s.name(), Err: fmt.Errorf("the batch at byte %d %w", s.endOffset, err)}
 }
 
 // checkHeader verifies that a batch is the next one of this log.
-func (l *Log) checkHeader(h header) error {
+func (l *Log) checkHeader(h batchHeader) error {
 	switch {
 	case h.Owner != l.owner:
 		return errors.New("is of another node's log")
-	case l.next != 0 && h.Number != l.next:
-		return fmt.Errorf("has the number %d, expected %d", h.Number, l.next)
+	case l.nextSeq != 0 && h.Seq != l.nextSeq:
+		return fmt.Errorf("has the number %d, expected %d", h.Seq, l.nextSeq)
 	}
 	return nil
 }
 
 // checkEntries verifies the entries of a batch, and that they continue the log.
-func (l *Log) checkEntries(s *segment, h header, batch []byte) error {
+func (l *Log) checkEntries(s *segment, h batchHeader, batch []byte) error {
 	var entries []*raft.Log
 	for rest := batch[headerBytes : headerBytes+h.Length]; len(rest) > 0; {
 		e, size := &raft.Log{}, entrySize(rest)
@@ -200,52 +200,52 @@ func (l *Log) checkEntries(s *segment, h header, batch []byte) error {
 			err = parseEntry(rest[:size], e)
 		}
 		if err != nil {
-			return &DamageError{File: s.name(), Index: h.First + uint64(len(entries)), Err: err}
+			return &CorruptError{File: s.name(), Index: h.FirstIndex + uint64(len(entries)), Err: err}
 		}
 		entries, rest = append(entries, e), rest[size:]
 	}
-	if err := l.check(entries); err != nil {
-		return &DamageError{File: s.name(), Err: err}
+	if err := l.checkContiguous(entries); err != nil {
+		return &CorruptError{File: s.name(), Err: err}
 	}
 	return nil
 }
 
-// checkEnd verifies that there is no batch in b, the part after the last complete batch. Otherwise
-// a batch between the two is lost.
-func (l *Log) checkEnd(s *segment, b []byte) error {
-	for ; len(b) > 0; b = b[sector:] {
+// checkNoLaterBatch verifies that b, the data after the last complete batch, contains no batch. If it does, a batch
+// in between was lost.
+func (l *Log) checkNoLaterBatch(s *segment, b []byte) error {
+	for ; len(b) > 0; b = b[sectorSize:] {
 		if h, err := parseHeader(b); err == nil && h.Owner == l.owner {
-			return s.damage(errors.New("is missing, and later ones are there"))
+			return s.corruptBatchError(errors.New("is missing, and later ones are there"))
 		}
 	}
 	return nil
 }
 
-// rewriteEnd writes the last batch again, and overwrites the remains of an interrupted write with
-// zeros. The process that wrote the batch may have ended before a successful sync. Then the batch
-// may be only in the memory of the system, and a sync alone would do nothing.
-func (s *segment) rewriteEnd(buf []byte) error {
-	rest := bytes.TrimRight(buf[s.end:], "\x00")
+// rewriteTail rewrites the last batch and zeroes the remains of an interrupted write. The process that wrote the
+// batch may have exited without a successful sync. The batch may then exist only in the page cache, and a sync alone
+// would do nothing.
+func (s *segment) rewriteTail(buf []byte) error {
+	rest := bytes.TrimRight(buf[s.endOffset:], "\x00")
 	clear(rest)
-	if _, err := s.file.WriteAt(buf[s.last:s.end+int64(len(rest))], s.last); err != nil {
+	if _, err := s.file.WriteAt(buf[s.lastBatchOffset:s.endOffset+int64(len(rest))], s.lastBatchOffset); err != nil {
 		return err
 	}
 	return s.file.Sync()
 }
 
-// Dir is the directory of a log. Only one goroutine at a time creates and removes names.
+// Dir is the directory of a log. Only one goroutine at a time creates and removes files.
 type Dir interface {
 	// List returns the names of all files.
 	List() ([]string, error)
 	// Open opens an existing file for reading and writing.
 	Open(name string) (File, error)
-	// Create creates an empty file, or empties an existing one.
+	// Create creates an empty file, or truncates an existing one.
 	Create(name string) (File, error)
-	// Rename gives a file a name that no other file has.
+	// Rename renames a file. The new name must not be in use.
 	Rename(from, to string) error
 	// Remove removes a file.
 	Remove(name string) error
-	// Sync returns after all changes of names are durable.
+	// Sync returns once all changes to directory entries are durable.
 	Sync() error
 }
 

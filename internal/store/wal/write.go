@@ -7,109 +7,108 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// write adds a batch, after it has synced the one before: a power cut can damage only the last one.
-// It leaves the sync of this batch to a later call if later is set. The caller holds l.writing.
-func (l *Log) write(h header, entries []*raft.Log, later bool) error {
+// write appends a batch. It first syncs the previous batch, so that a power failure can tear only the last one. If
+// deferSync is set, the sync of this batch is left to a later call. l.writeMu must be held.
+func (l *Log) write(h batchHeader, entries []*raft.Log, deferSync bool) error {
 	if err := l.sync(); err != nil {
 		return err
 	}
 	size := batchSize(entries)
-	if l.tail.end+size > l.size-markBytes {
-		if err := l.startSegment(size); err != nil {
+	if l.tail.endOffset+size > l.segmentSize-markerBytes {
+		if err := l.rotateSegment(size); err != nil {
 			return err
 		}
 	}
-	return l.writeBatch(h, entries, later)
+	return l.writeBatch(h, entries, deferSync)
 }
 
-// writeBatch writes a batch to the tail, which must have room for it.
-func (l *Log) writeBatch(h header, entries []*raft.Log, later bool) error {
-	h.Owner, h.Number, h.Boot = l.owner, l.next, cmp.Or(h.Boot, l.boot)
+// writeBatch writes a batch to the tail segment, which must have space for it.
+func (l *Log) writeBatch(h batchHeader, entries []*raft.Log, deferSync bool) error {
+	h.Owner, h.Seq, h.BootCount = l.owner, l.nextSeq, cmp.Or(h.BootCount, l.bootCount)
 	b, h := encodeBatch(l.buf, h, entries)
-	if l.buf = b; cap(b) > keptBuffer {
+	if l.buf = b; cap(b) > maxRetainedBufferBytes {
 		l.buf = nil
 	}
-	if _, err := l.tail.file.WriteAt(b, l.tail.end); err != nil {
+	if _, err := l.tail.file.WriteAt(b, l.tail.endOffset); err != nil {
 		return err
 	}
 	l.unsynced = true
-	if !later {
+	if !deferSync {
 		if err := l.sync(); err != nil {
 			return err
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.add(l.tail, h, b)
+	l.indexBatch(l.tail, h, b)
 	return nil
 }
 
-// sync syncs the last batch, if that is not done. After an error it returns that error again,
-// because the next sync of the file would succeed, although the system has dropped what it could
-// not write. The caller holds l.writing.
+// sync syncs the last batch if necessary. Errors are sticky, because another sync of the file would succeed even
+// though the kernel has dropped the data that it could not write. l.writeMu must be held.
 func (l *Log) sync() error {
-	if l.unsynced && l.failed == nil {
-		l.failed = l.tail.file.Sync()
+	if l.unsynced && l.syncErr == nil {
+		l.syncErr = l.tail.file.Sync()
 		l.unsynced = false
 	}
-	return l.failed
+	return l.syncErr
 }
 
-// startSegment ends the tail with a mark and continues in a new segment, which has room for a batch
-// of the given size. The new segment is complete before the mark is written, so a crash never
-// leaves a mark without the segment that it announces.
-func (l *Log) startSegment(size int64) error {
-	next, err := l.create(l.tail.number+1, size, header{Boot: l.boot, Number: l.next + 1,
-		First: l.first + uint64(len(l.entries))})
+// rotateSegment seals the tail with a marker and switches to a new segment that has space for a batch of the given
+// size. The new segment is complete before the marker is written, so a crash never leaves a marker without the
+// segment that it announces.
+func (l *Log) rotateSegment(size int64) error {
+	next, err := l.createSegment(l.tail.number+1, size, batchHeader{BootCount: l.bootCount, Seq: l.nextSeq + 1,
+		FirstIndex: l.first + uint64(len(l.entries))})
 	if err != nil {
 		return err
 	}
-	err = l.writeBatch(header{Flags: flagLast}, nil, false)
-	l.failed = errors.Join(err, l.tail.file.Close())
-	l.tail, l.next = next, l.next+1
-	return l.failed
+	err = l.writeBatch(batchHeader{Flags: flagLast}, nil, false)
+	l.syncErr = errors.Join(err, l.tail.file.Close())
+	l.tail, l.nextSeq = next, l.nextSeq+1
+	return l.syncErr
 }
 
-// add adds a batch to the index. The caller holds l.mu, or is the only user of the log.
-func (l *Log) add(s *segment, h header, b []byte) {
-	last, _ := l.last()
+// indexBatch adds a batch to the in-memory index. The caller must hold l.mu or be the only user of the log.
+func (l *Log) indexBatch(s *segment, h batchHeader, b []byte) {
+	last, _ := l.lastEntry()
 	switch {
-	case h.Cut != 0 && h.Cut <= l.first:
+	case h.TruncateFrom != 0 && h.TruncateFrom <= l.first:
 		l.entries, l.first = nil, 0
-	case h.Cut != 0 && h.Cut <= last:
-		l.entries = l.entries[:h.Cut-l.first]
+	case h.TruncateFrom != 0 && h.TruncateFrom <= last:
+		l.entries = l.entries[:h.TruncateFrom-l.first]
 	}
-	if len(l.entries) == 0 && h.First != 0 {
-		l.first = h.First
+	if len(l.entries) == 0 && h.FirstIndex != 0 {
+		l.first = h.FirstIndex
 	}
-	for at := int64(headerBytes); at < headerBytes+int64(h.Length); {
-		size := entrySize(b[at:])
-		l.entries = append(l.entries, place{s.number, uint32(s.end + at), uint32(size), entryTerm(b[at:])})
-		at += size
+	for offset := int64(headerBytes); offset < headerBytes+int64(h.Length); {
+		size := entrySize(b[offset:])
+		l.entries = append(l.entries, entryPos{s.number, uint32(s.endOffset + offset), uint32(size), entryTerm(b[offset:])})
+		offset += size
 	}
-	s.last, s.end = s.end, s.end+h.size()
-	l.boot, l.next = h.Boot, h.Number+1
+	s.lastBatchOffset, s.endOffset = s.endOffset, s.endOffset+h.size()
+	l.bootCount, l.nextSeq = h.BootCount, h.Seq+1
 }
 
-// create creates a segment with a first batch, and with room for a batch of the given size and a
-// mark. The name appears when the content is durable.
-func (l *Log) create(number uint64, size int64, h header) (*segment, error) {
-	f, err := l.dir.Create(newName)
+// createSegment creates a segment that contains a first batch and has space for a batch of the given size and a
+// marker. The file is renamed into place once its content is durable.
+func (l *Log) createSegment(number uint64, size int64, h batchHeader) (*segment, error) {
+	f, err := l.dir.Create(tempSegmentName)
 	if err != nil {
 		return nil, err
 	}
 	s := &segment{number: number, file: f}
 	h.Owner = l.owner
 	b, _ := encodeBatch(nil, h, nil)
-	s.end = int64(len(b))
-	if err = f.Truncate(max(l.size, s.end+size+markBytes)); err == nil {
+	s.endOffset = int64(len(b))
+	if err = f.Truncate(max(l.segmentSize, s.endOffset+size+markerBytes)); err == nil {
 		_, err = f.WriteAt(b, 0)
 	}
 	if err == nil {
 		err = f.Sync()
 	}
 	if err == nil {
-		err = l.dir.Rename(newName, s.name())
+		err = l.dir.Rename(tempSegmentName, s.name())
 	}
 	if err == nil {
 		err = l.dir.Sync()

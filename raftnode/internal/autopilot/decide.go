@@ -6,101 +6,101 @@ import (
 	"time"
 )
 
-// Member is one server of Raft's configuration, as the Raft leader sees it.
+// Member is one server in the Raft configuration, as seen by the leader.
 type Member struct {
-	ID      string
-	Voter   bool
-	Leader  bool
-	Healthy bool          // heard of lately, and not far behind
-	Stable  bool          // healthy for a while: it has caught up
-	Lasting bool          // healthy for long: it may take the place of a healthy member
-	Silent  time.Duration // since it was last heard of
-	Stuck   time.Duration // since its log last came nearer to the leader's, if it is heard of and behind
-	Zone    string        // empty: not known, which is a zone of its own
+	ID            string
+	Voter         bool
+	Leader        bool
+	Healthy       bool          // recently in contact and not far behind
+	Stable        bool          // healthy for long enough to have caught up
+	LongStable    bool          // healthy for long enough to replace a healthy member
+	SinceContact  time.Duration // time since the last contact
+	SinceProgress time.Duration // for a reachable but lagging member, time since it last made progress
+	Zone          string        // "" if unknown, which counts as a zone of its own
 
-	Agent     bool // configured to stay an agent
-	Ephemeral bool // its disk does not outlive it
-	Connected bool // it reaches the Raft leader; if it is silent too, the leader does not reach it
-	Leaving   bool // it asked to leave, or an administrator removes it
-	LeavesNow bool // it has been leaving for so long that it waits for no successor
-	Wiped     bool // another node with its name is alive: its disk was wiped, and this is the old identity
+	ProxyOnly    bool // configured never to be a member
+	Ephemeral    bool // its disk is lost when it stops
+	Connected    bool // it can reach the leader, even if the leader cannot reach it
+	Leaving      bool // it asked to leave, or an administrator is removing it
+	LeaveOverdue bool // it has been leaving too long to wait for a replacement
+	Wiped        bool // a live node has the same name, so this is the old identity of a wiped disk
 }
 
-// Agent is a sidecar that is no member, and could become one. Among equals, the first of a list comes first.
-type Agent struct {
+// Proxy is a node that is not a member but could become one. Among equally good proxies, the first in the list is
+// preferred.
+type Proxy struct {
 	ID        string
 	Zone      string
 	Ephemeral bool
 }
 
-// Want is the wanted state of the group.
-type Want struct {
-	Voters int // odd
-	Spares int
+// Config is the desired state of the cluster.
+type Config struct {
+	Voters    int // must be odd
+	NonVoters int
 
-	DeadAfter      time.Duration // silent for so long, a voter is replaced
-	StuckAfter     time.Duration // stuck for so long, too
-	RemoveAfter    time.Duration // silent for so long, a spare is removed
-	EphemeralAfter time.Duration // likewise, if its disk does not outlive it
+	DeadTimeout      time.Duration // a voter that is unreachable this long is replaced
+	StuckTimeout     time.Duration // a lagging voter that makes no progress for this long is replaced
+	RemoveTimeout    time.Duration // a non-voter that is unreachable this long is removed
+	EphemeralTimeout time.Duration // replaces RemoveTimeout for a member with an ephemeral disk
 }
 
-// Step is what to change next. At most one voter comes or goes at a time.
+// Step is the next membership change. It promotes or demotes at most one voter.
 type Step struct {
-	Promote string   // spare, to voter
-	Demote  string   // voter, to spare
-	Remove  []string // spares
-	Add     string   // agent, to spare
-	// Transfer asks the Raft leader to let another voter lead: it is to be demoted.
+	Promote string   // non-voter to promote
+	Demote  string   // voter to demote
+	Remove  []string // non-voters to remove
+	Add     string   // proxy to add as a non-voter
+	// Transfer asks the leader to transfer leadership to another voter, so that it can be demoted.
 	Transfer bool
 }
 
-// Decide returns the next step; the zero Step if all is well.
-func Decide(w Want, all []Member, agents []Agent) Step {
-	g := group{want: w, all: slices.SortedFunc(slices.Values(all),
+// Decide returns the next step, or the zero Step if nothing needs to change.
+func Decide(cfg Config, members []Member, proxies []Proxy) Step {
+	g := clusterState{cfg: cfg, members: slices.SortedFunc(slices.Values(members),
 		func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })}
 	var s Step
-	if !isMajority(g.alive(), g.voters()) {
-		// The new majority commits a change of the configuration, not the old one, because
-		// hashicorp/raft uses the configuration as soon as it is appended. A group that has lost its
-		// majority must not get a new one in this way.
+	if !hasQuorum(g.healthyVoters(), g.voters()) {
+		// hashicorp/raft uses a configuration as soon as it is appended, so a change is committed by the new quorum
+		// rather than the old one. A cluster that has lost its quorum must not gain a new one like this.
 		return s
 	}
-	if s.Promote = g.promotion(); s.Promote == "" { // a voter is demoted only after its successor has been promoted
-		s.Demote, s.Transfer = g.demotion(agents)
+	if s.Promote = g.promotion(); s.Promote == "" { // a voter is only demoted after its replacement has been promoted
+		s.Demote, s.Transfer = g.demotion(proxies)
 	}
 	s.Remove = g.removals()
-	s.Add = g.addition(agents)
+	s.Add = g.addition(proxies)
 	return s
 }
 
-// group answers questions about the members.
-type group struct {
-	want Want
-	all  []Member
+// clusterState is the input to a decision: the desired state and the current members.
+type clusterState struct {
+	cfg     Config
+	members []Member
 }
 
-// able reports whether a member may vote, now or later.
-func able(m Member) bool { return m.Healthy && !m.Leaving && !m.Agent && !m.Wiped }
+// isEligible reports whether a member may vote, now or later.
+func isEligible(m Member) bool { return m.Healthy && !m.Leaving && !m.ProxyOnly && !m.Wiped }
 
-func candidate(m Member) bool { return !m.Voter && m.Stable && able(m) }
+func isPromotable(m Member) bool { return !m.Voter && m.Stable && isEligible(m) }
 
-// good reports whether a member is a voter and should stay one.
-func good(m Member) bool { return m.Voter && able(m) }
+// isEligibleVoter reports whether a member is a voter and should remain one.
+func isEligibleVoter(m Member) bool { return m.Voter && isEligible(m) }
 
-// gone reports whether the group should no longer wait for a member. A spare that is stuck stays one: in its
-// place, another one behind the same link could be stuck too.
-func (g group) gone(m Member) bool {
-	return m.Agent || m.Silent > g.want.DeadAfter || m.Voter && m.Stuck > g.want.StuckAfter || m.Wiped && !m.Healthy
+// isFailed reports whether the cluster should stop waiting for a member. A stuck non-voter does not count as failed,
+// because a replacement behind the same network link could get stuck too.
+func (g clusterState) isFailed(m Member) bool {
+	return m.ProxyOnly || m.SinceContact > g.cfg.DeadTimeout || m.Voter && m.SinceProgress > g.cfg.StuckTimeout || m.Wiped && !m.Healthy
 }
 
-// stays reports whether a member is needed further: it is able to vote, or silent for a short time.
-func (g group) stays(m Member) bool { return !m.Leaving && !g.gone(m) }
+// isStaying reports whether a member is expected to remain: it is not leaving, and is at worst briefly unavailable.
+func (g clusterState) isStaying(m Member) bool { return !m.Leaving && !g.isFailed(m) }
 
-// kept reports whether a member is a voter that stays.
-func (g group) kept(m Member) bool { return m.Voter && g.stays(m) }
+// isStayingVoter reports whether a member is a voter that is expected to remain.
+func (g clusterState) isStayingVoter(m Member) bool { return m.Voter && g.isStaying(m) }
 
-func (g group) count(f func(Member) bool) (n int) {
-	for _, m := range g.all {
+func (g clusterState) count(f func(Member) bool) (n int) {
+	for _, m := range g.members {
 		if f(m) {
 			n++
 		}
@@ -108,22 +108,26 @@ func (g group) count(f func(Member) bool) (n int) {
 	return n
 }
 
-func (g group) voters() int { return g.count(func(m Member) bool { return m.Voter }) }
+func (g clusterState) voters() int { return g.count(func(m Member) bool { return m.Voter }) }
 
-func (g group) alive() int { return g.count(func(m Member) bool { return m.Voter && m.Healthy }) }
+func (g clusterState) healthyVoters() int {
+	return g.count(func(m Member) bool { return m.Voter && m.Healthy })
+}
 
-func isMajority(alive, voters int) bool { return 2*alive > voters }
+func hasQuorum(healthy, voters int) bool { return 2*healthy > voters }
 
-// promotion returns the spare to promote, if a voter is missing or the spare is a better one.
-func (g group) promotion() string {
-	have, more := g.count(g.kept), g.count(candidate)
-	if have < oddAtMost(min(g.want.Voters, have+more)) {
-		return g.best(candidate).ID
+// promotion returns the non-voter to promote, if the cluster is short of voters or the non-voter is better than a
+// current voter.
+func (g clusterState) promotion() string {
+	have, more := g.count(g.isStayingVoter), g.count(isPromotable)
+	if have < oddAtMost(min(g.cfg.Voters, have+more)) {
+		return g.best(isPromotable).ID
 	}
-	// An exchange for the sake of a disk waits, so that a rolling update causes only the last one.
-	allOnDisks := g.count(func(m Member) bool { return good(m) && m.Ephemeral }) == 0
-	ready := func(m Member) bool { return candidate(m) && (m.Lasting || allOnDisks) }
-	if best := g.best(ready); g.count(good) == g.want.Voters && g.voters() == g.want.Voters && g.improves(best) {
+	// A swap to gain a persistent disk waits until the non-voter is LongStable, so that a rolling update causes only
+	// one swap, at the end.
+	allPersistent := g.count(func(m Member) bool { return isEligibleVoter(m) && m.Ephemeral }) == 0
+	ready := func(m Member) bool { return isPromotable(m) && (m.LongStable || allPersistent) }
+	if best := g.best(ready); g.count(isEligibleVoter) == g.cfg.Voters && g.voters() == g.cfg.Voters && g.improves(best) {
 		return best.ID
 	}
 	return ""
@@ -136,109 +140,109 @@ func oddAtMost(n int) int {
 	return max(n, 1)
 }
 
-// demotion returns the voter to demote: one that leaves, one that is dead and replaced, or one too
-// many.
-func (g group) demotion(agents []Agent) (id string, transfer bool) {
-	replaced := g.count(good) >= oddAtMost(g.want.Voters)
-	for _, m := range g.all {
+// demotion returns the voter to demote: one that is leaving, one that has failed and been replaced, or one in excess
+// of the configured number.
+func (g clusterState) demotion(proxies []Proxy) (id string, transfer bool) {
+	replaced := g.count(isEligibleVoter) >= oddAtMost(g.cfg.Voters)
+	for _, m := range g.members {
 		switch {
-		case !m.Voter, !g.mayGo(m):
-		case m.Leaving && m.Healthy && g.successorComes(agents) && !m.LeavesNow: // its successor is promoted first
-		case m.Leaving, !able(m) && g.gone(m) && (replaced || g.better(m)):
+		case !m.Voter, !g.canDemote(m):
+		case m.Leaving && m.Healthy && g.replacementPending(proxies) && !m.LeaveOverdue: // promote its replacement first
+		case m.Leaving, !isEligible(m) && g.isFailed(m) && (replaced || g.shouldShrink(m)):
 			if !m.Leader {
 				return m.ID, false
 			}
-			transfer = g.count(good) > 0 // otherwise no other node can lead
+			transfer = g.count(isEligibleVoter) > 0 // otherwise no other node can lead
 		}
 	}
 	if transfer {
 		return "", true
 	}
-	if g.count(good) > g.want.Voters {
-		return g.surplus()
+	if g.count(isEligibleVoter) > g.cfg.Voters {
+		return g.surplusVoter()
 	}
 	return "", false
 }
 
-// mayGo reports whether the group can continue without a voter. The last voter stays. If all voters
-// leave at once, all but the last may go.
-func (g group) mayGo(m Member) bool {
+// canDemote reports whether the cluster can continue without a voter. The last voter is never demoted. If all voters
+// leave at the same time, all but the last may be demoted.
+func (g clusterState) canDemote(m Member) bool {
 	rest := g.count(func(o Member) bool {
-		return o.ID != m.ID && (good(o) || m.Leaving && o.Voter && o.Healthy)
+		return o.ID != m.ID && (isEligibleVoter(o) || m.Leaving && o.Voter && o.Healthy)
 	})
-	alive := g.alive()
+	alive := g.healthyVoters()
 	if m.Healthy {
 		alive--
 	}
-	return rest > 0 && isMajority(alive, g.voters()-1)
+	return rest > 0 && hasQuorum(alive, g.voters()-1)
 }
 
-// successorComes reports whether a spare, or an agent that can become one, will be promoted in place
-// of a leaving voter.
-func (g group) successorComes(agents []Agent) bool {
-	have, more := g.count(g.kept), g.count(func(m Member) bool { return !m.Voter && g.stays(m) })+len(agents)
-	return more > 0 && have < oddAtMost(min(g.want.Voters, have+more))
+// replacementPending reports whether a non-voter, or a proxy that can become one, will be promoted to replace a
+// leaving voter.
+func (g clusterState) replacementPending(proxies []Proxy) bool {
+	have, more := g.count(g.isStayingVoter), g.count(func(m Member) bool { return !m.Voter && g.isStaying(m) })+len(proxies)
+	return more > 0 && have < oddAtMost(min(g.cfg.Voters, have+more))
 }
 
-// better reports whether the group is better off without all voters that have been dead for long: it
-// survives more failures then, or a healthy voter can leave. If one leaves, a dead voter without a
-// permanent disk is not waited for.
-func (g group) better(m Member) bool {
+// shouldShrink reports whether m is a long-dead voter and the cluster is better off without all such voters, because
+// it then tolerates more failures or a healthy voter can leave. While a healthy voter is leaving, a failed voter with
+// an ephemeral disk counts as long dead immediately.
+func (g clusterState) shouldShrink(m Member) bool {
 	leaves := g.count(func(v Member) bool { return v.Voter && v.Healthy && v.Leaving }) > 0
-	long := func(v Member) bool {
-		return v.Voter && !v.Healthy && (v.Silent > g.removeAfter(v) || leaves && v.Ephemeral && g.gone(v))
+	longDead := func(v Member) bool {
+		return v.Voter && !v.Healthy && (v.SinceContact > g.removeTimeout(v) || leaves && v.Ephemeral && g.isFailed(v))
 	}
-	if !long(m) {
+	if !longDead(m) {
 		return false
 	}
-	without := g.voters() - g.count(long)
-	return (leaves || without/2 < g.voters()/2) && isMajority(g.alive(), without)
+	without := g.voters() - g.count(longDead)
+	return (leaves || without/2 < g.voters()/2) && hasQuorum(g.healthyVoters(), without)
 }
 
-// surplus returns the good voter that is preferred least, but not the Raft leader. If only the leader
-// has no permanent disk, another voter is to lead first.
-func (g group) surplus() (id string, transfer bool) {
+// surplusVoter returns the least preferred eligible voter other than the leader. If the leader is the only voter with
+// an ephemeral disk, it requests a leadership transfer instead.
+func (g clusterState) surplusVoter() (id string, transfer bool) {
 	var worst Member
-	for _, m := range g.all {
-		if good(m) && !m.Leader && g.mayGo(m) && (worst.ID == "" || g.compare(m, worst) >= 0) {
+	for _, m := range g.members {
+		if isEligibleVoter(m) && !m.Leader && g.canDemote(m) && (worst.ID == "" || g.compare(m, worst) >= 0) {
 			worst = m
 		}
 	}
-	if worst.ID != "" && !worst.Ephemeral && g.count(func(m Member) bool { return m.Leader && good(m) && m.Ephemeral }) > 0 {
+	if worst.ID != "" && !worst.Ephemeral && g.count(func(m Member) bool { return m.Leader && isEligibleVoter(m) && m.Ephemeral }) > 0 {
 		return "", true
 	}
 	return worst.ID, false
 }
 
-// removeAfter returns how long the group waits for a silent member. A member that is alive, or has lost
-// its data, can as well return as an agent.
-func (g group) removeAfter(m Member) time.Duration {
+// removeTimeout returns how long the cluster waits for an unreachable member. The shorter timeout applies to a member
+// that is still running or has lost its data, since it can just as well return as a proxy.
+func (g clusterState) removeTimeout(m Member) time.Duration {
 	if m.Ephemeral || m.Connected {
-		return g.want.EphemeralAfter
+		return g.cfg.EphemeralTimeout
 	}
-	return g.want.RemoveAfter
+	return g.cfg.RemoveTimeout
 }
 
-// removals returns the spares that are of no use any more, and those beyond the wanted number. A
-// spare with a permanent disk stays if it can take the place of a voter without one.
-func (g group) removals() (ids []string) {
-	var spares []Member
-	for _, m := range g.all {
+// removals returns the non-voters that are no longer useful or exceed the configured number. A non-voter with a
+// persistent disk is retained if it could replace a voter with an ephemeral one.
+func (g clusterState) removals() (ids []string) {
+	var nonVoters []Member
+	for _, m := range g.members {
 		switch {
 		case m.Voter:
-		case m.Leaving, m.Agent, m.Wiped && !m.Healthy, m.Silent > g.removeAfter(m):
+		case m.Leaving, m.ProxyOnly, m.Wiped && !m.Healthy, m.SinceContact > g.removeTimeout(m):
 			ids = append(ids, m.ID)
-		case able(m):
-			spares = append(spares, m)
+		case isEligible(m):
+			nonVoters = append(nonVoters, m)
 		}
 	}
-	slices.SortStableFunc(spares, func(a, b Member) int {
-		return cmp.Or(last(a.Ephemeral, b.Ephemeral), last(!a.Stable, !b.Stable))
+	slices.SortStableFunc(nonVoters, func(a, b Member) int {
+		return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), compareBool(!a.Stable, !b.Stable))
 	})
-	// Keep spares that will soon be needed as voters.
-	keep := g.want.Spares + max(0, g.want.Voters-g.count(good))
-	replaceable := g.count(func(m Member) bool { return good(m) && m.Ephemeral })
-	for i, m := range spares {
+	// Retain non-voters that will soon be needed as voters.
+	keep := g.cfg.NonVoters + max(0, g.cfg.Voters-g.count(isEligibleVoter))
+	replaceable := g.count(func(m Member) bool { return isEligibleVoter(m) && m.Ephemeral })
+	for i, m := range nonVoters {
 		if i >= keep && (m.Ephemeral || i >= keep+replaceable) {
 			ids = append(ids, m.ID)
 		}
@@ -246,19 +250,19 @@ func (g group) removals() (ids []string) {
 	return ids
 }
 
-// addition returns the agent to add as a spare, if members are missing, or if it has a permanent disk
-// and a member has none. The member without a disk is removed later.
-func (g group) addition(agents []Agent) string {
-	missing := g.want.Voters + g.want.Spares - g.count(g.stays)
-	if missing == 0 && g.count(func(m Member) bool { return able(m) && m.Ephemeral }) > 0 {
-		agents = slices.DeleteFunc(slices.Clone(agents), func(a Agent) bool { return a.Ephemeral })
+// addition returns the proxy to add as a non-voter, if the cluster is short of members, or if the proxy has a
+// persistent disk and some member does not. That member is removed later.
+func (g clusterState) addition(proxies []Proxy) string {
+	missing := g.cfg.Voters + g.cfg.NonVoters - g.count(g.isStaying)
+	if missing == 0 && g.count(func(m Member) bool { return isEligible(m) && m.Ephemeral }) > 0 {
+		proxies = slices.DeleteFunc(slices.Clone(proxies), func(a Proxy) bool { return a.Ephemeral })
 	} else if missing <= 0 {
 		return ""
 	}
-	if len(agents) == 0 {
+	if len(proxies) == 0 {
 		return ""
 	}
-	return slices.MinFunc(agents, func(a, b Agent) int {
-		return cmp.Or(last(a.Ephemeral, b.Ephemeral), cmp.Compare(g.inZone(a.Zone, able), g.inZone(b.Zone, able)))
+	return slices.MinFunc(proxies, func(a, b Proxy) int {
+		return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), cmp.Compare(g.countInZone(a.Zone, isEligible), g.countInZone(b.Zone, isEligible)))
 	}).ID
 }

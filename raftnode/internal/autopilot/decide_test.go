@@ -10,42 +10,43 @@ import (
 	"pgregory.net/rapid"
 )
 
-var want = Want{Voters: 3, Spares: 2, DeadAfter: 5 * time.Second, StuckAfter: 15 * time.Second, RemoveAfter: 15 * time.Minute,
-	EphemeralAfter: time.Minute}
+var testConfig = Config{Voters: 3, NonVoters: 2, DeadTimeout: 5 * time.Second, StuckTimeout: 15 * time.Second, RemoveTimeout: 15 * time.Minute,
+	EphemeralTimeout: time.Minute}
 
-// a word describes a member: its ID, then v for voter, s for spare, and what is special.
-func member(word string) Member {
-	m := Member{ID: word[:1], Voter: word[1] == 'v', Healthy: true, Stable: true, Lasting: true}
-	for _, c := range word[2:] {
+// parseMember builds a Member from a spec: a one-letter ID, then 'v' for a voter or 's' for a non-voter, then any of
+// the modifiers below.
+func parseMember(spec string) Member {
+	m := Member{ID: spec[:1], Voter: spec[1] == 'v', Healthy: true, Stable: true, LongStable: true}
+	for _, c := range spec[2:] {
 		switch c {
 		case '*':
 			m.Leader = true
-		case '?': // silent for a moment
-			m.Healthy, m.Stable, m.Lasting, m.Silent = false, false, false, 2*time.Second
+		case '?': // briefly unreachable
+			m.Healthy, m.Stable, m.LongStable, m.SinceContact = false, false, false, 2*time.Second
 		case '!': // dead
-			m.Healthy, m.Stable, m.Lasting, m.Silent = false, false, false, 10*time.Second
+			m.Healthy, m.Stable, m.LongStable, m.SinceContact = false, false, false, 10*time.Second
 		case '#': // long dead
-			m.Healthy, m.Stable, m.Lasting, m.Silent = false, false, false, time.Hour
-		case '|': // it answers, and its log has been behind for a moment
-			m.Healthy, m.Stable, m.Lasting, m.Stuck = false, false, false, 10*time.Second
-		case '^': // it answers, and its log has come no nearer for long
-			m.Healthy, m.Stable, m.Lasting, m.Stuck = false, false, false, 20*time.Second
+			m.Healthy, m.Stable, m.LongStable, m.SinceContact = false, false, false, time.Hour
+		case '|': // reachable, but briefly lagging
+			m.Healthy, m.Stable, m.LongStable, m.SinceProgress = false, false, false, 10*time.Second
+		case '^': // reachable, but without progress for a long time
+			m.Healthy, m.Stable, m.LongStable, m.SinceProgress = false, false, false, 20*time.Second
 		case '~': // not caught up
-			m.Stable, m.Lasting = false, false
+			m.Stable, m.LongStable = false, false
 		case '1': // healthy for a second
-			m.Lasting = false
+			m.LongStable = false
 		case 'e':
 			m.Ephemeral = true
 		case '>':
 			m.Leaving = true
 		case '<':
-			m.Leaving, m.LeavesNow = true, true
+			m.Leaving, m.LeaveOverdue = true, true
 		case '%':
 			m.Wiped = true
 		case '-':
-			m.Agent = true
-		case 'u': // alive, but the Raft leader has not reached it for two minutes
-			m.Healthy, m.Stable, m.Lasting, m.Silent, m.Connected = false, false, false, 2*time.Minute, true
+			m.ProxyOnly = true
+		case 'u': // running, but unreachable from the leader for two minutes
+			m.Healthy, m.Stable, m.LongStable, m.SinceContact, m.Connected = false, false, false, 2*time.Minute, true
 		case 'x', 'y', 'z':
 			m.Zone = string(c)
 		}
@@ -53,103 +54,103 @@ func member(word string) Member {
 	return m
 }
 
-func groupOf(words ...string) (all []Member) {
-	for _, w := range words {
-		all = append(all, member(w))
+func parseMembers(specs ...string) (members []Member) {
+	for _, w := range specs {
+		members = append(members, parseMember(w))
 	}
-	return all
+	return members
 }
 
-func agents(words ...string) (all []Agent) {
-	for _, w := range words {
+func parseProxies(specs ...string) (proxies []Proxy) {
+	for _, w := range specs {
 		zone, ephemeral := strings.CutSuffix(w[1:], "e")
-		all = append(all, Agent{ID: w[:1], Zone: zone, Ephemeral: ephemeral})
+		proxies = append(proxies, Proxy{ID: w[:1], Zone: zone, Ephemeral: ephemeral})
 	}
-	return all
+	return proxies
 }
 
-func TestTheRule(t *testing.T) {
+func TestDecide_Scenarios(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		members []Member
-		agents  []Agent
+		agents  []Proxy
 		want    Step
 	}{
-		{"all is well", groupOf("av*", "bv", "cv", "ds", "es"), agents("f"), Step{}},
-		{"one alone takes the next in", groupOf("av*"), agents("b"), Step{Add: "b"}},
-		{"two do not vote where one survives as much", groupOf("av*", "bs"), nil, Step{}},
-		{"three do", groupOf("av*", "bs", "cs"), nil, Step{Promote: "b"}},
-		{"and the second of them at once", groupOf("av*", "bv", "cs"), nil, Step{Promote: "c"}},
-		{"not before it has caught up", groupOf("av*", "bs~", "cs~"), nil, Step{}},
-		{"a voter that is silent for a moment is waited for", groupOf("av*", "bv", "cv?", "ds", "es"), agents("f"), Step{}},
-		{"a dead one is replaced", groupOf("av*", "bv", "cv!", "ds", "es"), nil, Step{Promote: "d"}},
-		{"and demoted when its successor votes", groupOf("av*", "bv", "cv!", "dv", "es"), nil, Step{Demote: "c"}},
-		{"and its place as a spare is filled", groupOf("av*", "bv", "dv", "cs!", "es"), agents("f"), Step{Add: "f"}},
-		{"a voter whose log is behind for a moment is waited for", groupOf("av*", "bv", "cv|", "ds", "es"), nil, Step{}},
-		{"one whose log comes no nearer is replaced", groupOf("av*", "bv", "cv^", "ds", "es"), nil, Step{Promote: "d"}},
-		{"and demoted when its successor votes", groupOf("av*", "bv", "cv^", "dv", "es"), nil, Step{Demote: "c"}},
-		{"and does not vote again before it has caught up", groupOf("av*", "bv!", "dv", "cs^", "es^"), nil, Step{}},
-		{"and no agent takes its place as a spare, for it could be stuck too", groupOf("av*", "bv", "dv", "cs^", "es^"),
-			agents("f"), Step{}},
-		{"one that is stuck stays if no spare has caught up", groupOf("av*", "bv", "cv^", "ds^", "es~"), nil, Step{}},
-		{"or if there is none", groupOf("av*", "bv", "cv^"), nil, Step{}},
-		{"a majority that is stuck is not replaced", groupOf("av*", "bv^", "cv^", "ds", "es"), nil, Step{}},
-		{"a dead one without a spare stays", groupOf("av*", "bv", "cv!"), nil, Step{}},
-		{"however long, for two survive no more than three less one", groupOf("av*", "bv", "cv#"), nil, Step{}},
-		{"but not if another leaves, which it then can", groupOf("av*", "bv>", "cv#"), nil, Step{Demote: "c"}},
-		{"the Raft leader too", groupOf("av*>", "bv", "cv#"), nil, Step{Demote: "c"}},
-		{"two long dead of five are better gone", groupOf("av*", "bv", "cv", "dv#", "ev#"), nil, Step{Demote: "d"}},
-		{"and the second too", groupOf("av*", "bv", "cv", "ev#"), nil, Step{Demote: "e"}},
-		{"nothing is done without a majority", groupOf("av*", "bv!", "cv!", "ds", "es"), nil, Step{}},
-		{"a spare that is long dead is removed", groupOf("av*", "bv", "cv", "ds#"), nil, Step{Remove: []string{"d"}}},
-		{"one that is dead for a while is not", groupOf("av*", "bv", "cv", "ds!"), nil, Step{}},
-		{"who leaves is replaced first", groupOf("av*", "bv", "cv>", "ds"), nil, Step{Promote: "d"}},
-		{"then demoted", groupOf("av*", "bv", "dv", "cv>"), nil, Step{Demote: "c"}},
-		{"of all who leave at once the Raft leader is the last", groupOf("av*>", "bv>", "cv>"), nil, Step{Demote: "b"}},
-		{"and hands over to none who leaves too", groupOf("av*>", "cv>"), nil, Step{Demote: "c"}},
-		{"and stays", groupOf("av*>"), nil, Step{}},
-		{"then removed", groupOf("av*", "bv", "dv", "cs>"), nil, Step{Remove: []string{"c"}}},
-		{"who leaves waits for a spare that catches up", groupOf("av*", "bv", "cv>", "ds~"), nil, Step{}},
-		{"but not for long", groupOf("av*", "bv", "cv<", "ds~"), nil, Step{Demote: "c"}},
-		{"and for an agent that can become one", groupOf("av*", "bv", "cv>"), agents("d"), Step{Add: "d"}},
-		{"but not for nobody", groupOf("av*", "bv", "cv>"), nil, Step{Demote: "c"}},
-		{"nor for one that would not vote, for of two nodes only one does", groupOf("av*", "bv>", "cv>", "ds"), nil,
+		{"all is well", parseMembers("av*", "bv", "cv", "ds", "es"), parseProxies("f"), Step{}},
+		{"one alone takes the next in", parseMembers("av*"), parseProxies("b"), Step{Add: "b"}},
+		{"two do not vote where one survives as much", parseMembers("av*", "bs"), nil, Step{}},
+		{"three do", parseMembers("av*", "bs", "cs"), nil, Step{Promote: "b"}},
+		{"and the second of them at once", parseMembers("av*", "bv", "cs"), nil, Step{Promote: "c"}},
+		{"not before it has caught up", parseMembers("av*", "bs~", "cs~"), nil, Step{}},
+		{"a voter that is silent for a moment is waited for", parseMembers("av*", "bv", "cv?", "ds", "es"), parseProxies("f"), Step{}},
+		{"a dead one is replaced", parseMembers("av*", "bv", "cv!", "ds", "es"), nil, Step{Promote: "d"}},
+		{"and demoted when its successor votes", parseMembers("av*", "bv", "cv!", "dv", "es"), nil, Step{Demote: "c"}},
+		{"and its place as a spare is filled", parseMembers("av*", "bv", "dv", "cs!", "es"), parseProxies("f"), Step{Add: "f"}},
+		{"a voter whose log is behind for a moment is waited for", parseMembers("av*", "bv", "cv|", "ds", "es"), nil, Step{}},
+		{"one whose log comes no nearer is replaced", parseMembers("av*", "bv", "cv^", "ds", "es"), nil, Step{Promote: "d"}},
+		{"and demoted when its successor votes", parseMembers("av*", "bv", "cv^", "dv", "es"), nil, Step{Demote: "c"}},
+		{"and does not vote again before it has caught up", parseMembers("av*", "bv!", "dv", "cs^", "es^"), nil, Step{}},
+		{"and no agent takes its place as a spare, for it could be stuck too", parseMembers("av*", "bv", "dv", "cs^", "es^"),
+			parseProxies("f"), Step{}},
+		{"one that is stuck stays if no spare has caught up", parseMembers("av*", "bv", "cv^", "ds^", "es~"), nil, Step{}},
+		{"or if there is none", parseMembers("av*", "bv", "cv^"), nil, Step{}},
+		{"a majority that is stuck is not replaced", parseMembers("av*", "bv^", "cv^", "ds", "es"), nil, Step{}},
+		{"a dead one without a spare stays", parseMembers("av*", "bv", "cv!"), nil, Step{}},
+		{"however long, for two survive no more than three less one", parseMembers("av*", "bv", "cv#"), nil, Step{}},
+		{"but not if another leaves, which it then can", parseMembers("av*", "bv>", "cv#"), nil, Step{Demote: "c"}},
+		{"the Raft leader too", parseMembers("av*>", "bv", "cv#"), nil, Step{Demote: "c"}},
+		{"two long dead of five are better gone", parseMembers("av*", "bv", "cv", "dv#", "ev#"), nil, Step{Demote: "d"}},
+		{"and the second too", parseMembers("av*", "bv", "cv", "ev#"), nil, Step{Demote: "e"}},
+		{"nothing is done without a majority", parseMembers("av*", "bv!", "cv!", "ds", "es"), nil, Step{}},
+		{"a spare that is long dead is removed", parseMembers("av*", "bv", "cv", "ds#"), nil, Step{Remove: []string{"d"}}},
+		{"one that is dead for a while is not", parseMembers("av*", "bv", "cv", "ds!"), nil, Step{}},
+		{"who leaves is replaced first", parseMembers("av*", "bv", "cv>", "ds"), nil, Step{Promote: "d"}},
+		{"then demoted", parseMembers("av*", "bv", "dv", "cv>"), nil, Step{Demote: "c"}},
+		{"of all who leave at once the Raft leader is the last", parseMembers("av*>", "bv>", "cv>"), nil, Step{Demote: "b"}},
+		{"and hands over to none who leaves too", parseMembers("av*>", "cv>"), nil, Step{Demote: "c"}},
+		{"and stays", parseMembers("av*>"), nil, Step{}},
+		{"then removed", parseMembers("av*", "bv", "dv", "cs>"), nil, Step{Remove: []string{"c"}}},
+		{"who leaves waits for a spare that catches up", parseMembers("av*", "bv", "cv>", "ds~"), nil, Step{}},
+		{"but not for long", parseMembers("av*", "bv", "cv<", "ds~"), nil, Step{Demote: "c"}},
+		{"and for an agent that can become one", parseMembers("av*", "bv", "cv>"), parseProxies("d"), Step{Add: "d"}},
+		{"but not for nobody", parseMembers("av*", "bv", "cv>"), nil, Step{Demote: "c"}},
+		{"nor for one that would not vote, for of two nodes only one does", parseMembers("av*", "bv>", "cv>", "ds"), nil,
 			Step{Demote: "b"}},
-		{"be it an agent", groupOf("av*", "bv>"), agents("d"), Step{Demote: "b", Add: "d"}},
-		{"a Raft leader that leaves hands over first", groupOf("av*>", "bv", "cv"), nil, Step{Transfer: true}},
-		{"the last voter never goes", groupOf("av*>"), nil, Step{}},
-		{"nor the last but one that is dead", groupOf("av*>", "bv!"), nil, Step{}},
-		{"a wiped node's old self is replaced at once", groupOf("av*", "bv", "cv?%", "ds"), nil, Step{Promote: "d"}},
-		{"and removed at once", groupOf("av*", "bv", "dv", "cs?%"), nil, Step{Remove: []string{"c"}}},
-		{"too many spares", groupOf("av*", "bv", "cv", "ds", "es~", "fs"), nil, Step{Remove: []string{"e"}}},
-		{"too many voters", groupOf("av*", "bv", "cv", "dv", "ev"), nil, Step{Demote: "e"}},
-		{"one told never to be a member", groupOf("av*", "bv", "cv", "ds-"), agents("e"), Step{Remove: []string{"d"}, Add: "e"}},
-		{"zones: the new voter comes from the emptiest", groupOf("av*x", "bvy", "cv!z", "dsx", "esz"), nil, Step{Promote: "e"}},
-		{"zones: a crowded one is relieved", groupOf("av*x", "bvx", "cvy", "dsz"), nil, Step{Promote: "d"}},
-		{"zones: by the one too many", groupOf("av*x", "bvx", "cvy", "dvz"), nil, Step{Demote: "b"}},
-		{"zones: the agent too", groupOf("av*x", "bvy", "cvy"), agents("dx", "ez"), Step{Add: "e"}},
-		{"zones: at once", groupOf("av*x", "bvx", "cvy", "dsz1"), nil, Step{Promote: "d"}},
-		{"disks: a spare with one votes in place of a voter without", groupOf("av*", "bv", "cve", "ds"), nil, Step{Promote: "d"}},
-		{"disks: which is demoted then", groupOf("av*", "bve", "cv", "dv"), nil, Step{Demote: "b"}},
-		{"disks: not while a voter is silent", groupOf("av*", "bv?", "cve", "ds"), nil, Step{}},
-		{"disks: not by one that has just come back", groupOf("av*", "bv", "cve", "ds1"), nil, Step{}},
-		{"disks: which still replaces a dead voter first", groupOf("av*", "bv", "cv!", "dse", "es1"), nil, Step{Promote: "e"}},
-		{"disks: one without replaces a dead voter if there is no other", groupOf("av*", "bv", "cv!", "dse"), nil, Step{Promote: "d"}},
-		{"disks: they count more than zones", groupOf("av*x", "bvx", "cvye", "dsx"), nil, Step{Promote: "d"}},
-		{"disks: no better zone makes up for one", groupOf("av*x", "bvx", "cvx", "dsye"), nil, Step{}},
-		{"disks: zones count among equals", groupOf("av*xe", "bvxe", "cvxe", "dsye"), nil, Step{Promote: "d"}},
-		{"disks: a Raft leader without one is replaced too", groupOf("av*e", "bv", "cv", "ds"), nil, Step{Promote: "d"}},
-		{"disks: and hands over", groupOf("av*e", "bv", "cv", "dv"), nil, Step{Transfer: true}},
-		{"disks: the other voter without one goes before it", groupOf("av*e", "bv", "cve", "dv"), nil, Step{Demote: "c"}},
-		{"disks: the spare without one is too many", groupOf("av*", "bv", "cv", "dse", "es", "fs"), nil, Step{Remove: []string{"d"}}},
-		{"disks: an agent with one becomes a spare in its place", groupOf("av*", "bv", "cv", "dse", "es"), agents("fe", "g"),
+		{"be it an agent", parseMembers("av*", "bv>"), parseProxies("d"), Step{Demote: "b", Add: "d"}},
+		{"a Raft leader that leaves hands over first", parseMembers("av*>", "bv", "cv"), nil, Step{Transfer: true}},
+		{"the last voter never goes", parseMembers("av*>"), nil, Step{}},
+		{"nor the last but one that is dead", parseMembers("av*>", "bv!"), nil, Step{}},
+		{"a wiped node's old self is replaced at once", parseMembers("av*", "bv", "cv?%", "ds"), nil, Step{Promote: "d"}},
+		{"and removed at once", parseMembers("av*", "bv", "dv", "cs?%"), nil, Step{Remove: []string{"c"}}},
+		{"too many spares", parseMembers("av*", "bv", "cv", "ds", "es~", "fs"), nil, Step{Remove: []string{"e"}}},
+		{"too many voters", parseMembers("av*", "bv", "cv", "dv", "ev"), nil, Step{Demote: "e"}},
+		{"one told never to be a member", parseMembers("av*", "bv", "cv", "ds-"), parseProxies("e"), Step{Remove: []string{"d"}, Add: "e"}},
+		{"zones: the new voter comes from the emptiest", parseMembers("av*x", "bvy", "cv!z", "dsx", "esz"), nil, Step{Promote: "e"}},
+		{"zones: a crowded one is relieved", parseMembers("av*x", "bvx", "cvy", "dsz"), nil, Step{Promote: "d"}},
+		{"zones: by the one too many", parseMembers("av*x", "bvx", "cvy", "dvz"), nil, Step{Demote: "b"}},
+		{"zones: the agent too", parseMembers("av*x", "bvy", "cvy"), parseProxies("dx", "ez"), Step{Add: "e"}},
+		{"zones: at once", parseMembers("av*x", "bvx", "cvy", "dsz1"), nil, Step{Promote: "d"}},
+		{"disks: a spare with one votes in place of a voter without", parseMembers("av*", "bv", "cve", "ds"), nil, Step{Promote: "d"}},
+		{"disks: which is demoted then", parseMembers("av*", "bve", "cv", "dv"), nil, Step{Demote: "b"}},
+		{"disks: not while a voter is silent", parseMembers("av*", "bv?", "cve", "ds"), nil, Step{}},
+		{"disks: not by one that has just come back", parseMembers("av*", "bv", "cve", "ds1"), nil, Step{}},
+		{"disks: which still replaces a dead voter first", parseMembers("av*", "bv", "cv!", "dse", "es1"), nil, Step{Promote: "e"}},
+		{"disks: one without replaces a dead voter if there is no other", parseMembers("av*", "bv", "cv!", "dse"), nil, Step{Promote: "d"}},
+		{"disks: they count more than zones", parseMembers("av*x", "bvx", "cvye", "dsx"), nil, Step{Promote: "d"}},
+		{"disks: no better zone makes up for one", parseMembers("av*x", "bvx", "cvx", "dsye"), nil, Step{}},
+		{"disks: zones count among equals", parseMembers("av*xe", "bvxe", "cvxe", "dsye"), nil, Step{Promote: "d"}},
+		{"disks: a Raft leader without one is replaced too", parseMembers("av*e", "bv", "cv", "ds"), nil, Step{Promote: "d"}},
+		{"disks: and hands over", parseMembers("av*e", "bv", "cv", "dv"), nil, Step{Transfer: true}},
+		{"disks: the other voter without one goes before it", parseMembers("av*e", "bv", "cve", "dv"), nil, Step{Demote: "c"}},
+		{"disks: the spare without one is too many", parseMembers("av*", "bv", "cv", "dse", "es", "fs"), nil, Step{Remove: []string{"d"}}},
+		{"disks: an agent with one becomes a spare in its place", parseMembers("av*", "bv", "cv", "dse", "es"), parseProxies("fe", "g"),
 			Step{Add: "g"}},
-		{"disks: and is not too many where it can vote", groupOf("av*", "bv", "cve", "ds", "es", "fs1"), agents("g"),
+		{"disks: and is not too many where it can vote", parseMembers("av*", "bv", "cve", "ds", "es", "fs1"), parseProxies("g"),
 			Step{Promote: "d"}},
-		{"one that is alive but not reached is soon an agent again", groupOf("av*", "bv", "cv", "dsu"), nil,
+		{"one that is alive but not reached is soon an agent again", parseMembers("av*", "bv", "cv", "dsu"), nil,
 			Step{Remove: []string{"d"}}},
 	} {
-		w := want
+		w := testConfig
 		if c.what == "two long dead of five are better gone" || c.what == "and the second too" {
 			w.Voters = 5
 		}
@@ -159,20 +160,19 @@ func TestTheRule(t *testing.T) {
 	}
 }
 
-// TestEveryStepLeavesAMajority: whatever the group is like, if its voters have a healthy majority
-// before a step then they have one after it; the Raft leader is never demoted or removed, no voter
-// is removed, and there is always a voter.
-func TestEveryStepLeavesAMajority(t *testing.T) {
+// For any cluster with a healthy quorum, every step preserves that quorum. The leader is never demoted or removed,
+// and a voter is never removed without being demoted first.
+func TestDecide_AnyCluster_PreservesQuorum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		all := drawGroup(t)
-		if !majority(all) {
-			if s := Decide(drawWant(t), all, nil); s.Demote != "" {
-				t.Fatalf("demotes %s without a majority: %+v", s.Demote, all)
+		members := drawMembers(t)
+		if !hasHealthyQuorum(members) {
+			if s := Decide(drawConfig(t), members, nil); s.Demote != "" {
+				t.Fatalf("demotes %s without a majority: %+v", s.Demote, members)
 			}
 			return
 		}
-		s := Decide(drawWant(t), all, drawAgents(t))
-		for _, m := range all {
+		s := Decide(drawConfig(t), members, drawProxies(t))
+		for _, m := range members {
 			if m.Leader && (m.ID == s.Demote || slices.Contains(s.Remove, m.ID)) {
 				t.Fatalf("the Raft leader is put out: %+v", s)
 			}
@@ -180,129 +180,132 @@ func TestEveryStepLeavesAMajority(t *testing.T) {
 				t.Fatalf("a voter is removed: %+v", s)
 			}
 		}
-		// One after the other, in either order, for the two may be applied so.
+		// The promotion and the demotion may be applied in either order.
 		for _, steps := range [][]Step{{{Promote: s.Promote}, {Demote: s.Demote}},
 			{{Demote: s.Demote}, {Promote: s.Promote}}} {
-			now := slices.Clone(all)
-			for _, one := range steps {
-				if now = apply(now, one); !majority(now) {
-					t.Fatalf("%+v leaves no majority: %+v of %+v", one, now, all)
+			now := slices.Clone(members)
+			for _, step := range steps {
+				if now = applyStep(now, step); !hasHealthyQuorum(now) {
+					t.Fatalf("%+v leaves no majority: %+v of %+v", step, now, members)
 				}
 			}
 		}
 	})
 }
 
-// TestTheGroupComesToRest: with no further change a group reaches, in few steps, a state in which
-// nothing is done; then as many vote as can, and no voter waits to leave. When all that are healthy have
-// been so for long, it rests again, and no exchange would make its voters better.
-func TestTheGroupComesToRest(t *testing.T) {
+// Without outside changes, a cluster converges within a few steps to a state in which as many members vote as
+// possible and no voter is waiting to leave. Once all healthy members are LongStable it converges again, and then no
+// swap would improve its voters.
+func TestDecide_AnyCluster_Converges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := drawWant(t)
-		all := slices.DeleteFunc(drawGroup(t), func(m Member) bool { return m.Leader && (m.Leaving || m.Agent) })
-		if !majority(all) || !slices.ContainsFunc(all, func(m Member) bool { return m.Leader }) {
+		w := drawConfig(t)
+		members := slices.DeleteFunc(drawMembers(t), func(m Member) bool { return m.Leader && (m.Leaving || m.ProxyOnly) })
+		if !hasHealthyQuorum(members) || !slices.ContainsFunc(members, func(m Member) bool { return m.Leader }) {
 			return
 		}
-		all, free := rest(t, w, all, drawAgents(t))
-		checkRest(t, w, all, free)
-		for i := range all {
-			all[i].Stable, all[i].Lasting = all[i].Healthy, all[i].Healthy
+		members, proxies := converge(t, w, members, drawProxies(t))
+		checkConverged(t, w, members, proxies)
+		for i := range members {
+			members[i].Stable, members[i].LongStable = members[i].Healthy, members[i].Healthy
 		}
-		all, free = rest(t, w, all, free)
-		checkRest(t, w, all, free)
-		checkBest(t, w, all, free)
+		members, proxies = converge(t, w, members, proxies)
+		checkConverged(t, w, members, proxies)
+		checkOptimal(t, w, members, proxies)
 	})
 }
 
-// rest takes all steps until there is none.
-func rest(t *rapid.T, w Want, all []Member, free []Agent) ([]Member, []Agent) {
+// converge applies steps until Decide returns the zero Step.
+func converge(t *rapid.T, w Config, members []Member, proxies []Proxy) ([]Member, []Proxy) {
 	for range 100 {
-		s := Decide(w, all, free)
+		s := Decide(w, members, proxies)
 		if fmt.Sprint(s) == fmt.Sprint(Step{}) {
-			return all, free
+			return members, proxies
 		}
-		all = apply(all, s)
+		members = applyStep(members, s)
 		if s.Add != "" {
-			i := slices.IndexFunc(free, func(a Agent) bool { return a.ID == s.Add })
-			all = append(all, Member{ID: s.Add, Zone: free[i].Zone, Ephemeral: free[i].Ephemeral, Healthy: true,
-				Stable: true, Lasting: true})
-			free = slices.Delete(free, i, i+1)
+			i := slices.IndexFunc(proxies, func(a Proxy) bool { return a.ID == s.Add })
+			members = append(members, Member{ID: s.Add, Zone: proxies[i].Zone, Ephemeral: proxies[i].Ephemeral, Healthy: true,
+				Stable: true, LongStable: true})
+			proxies = slices.Delete(proxies, i, i+1)
 		}
 		for _, id := range s.Remove {
-			i := slices.IndexFunc(all, func(m Member) bool { return m.ID == id })
-			if able(all[i]) {
-				free = append(free, Agent{ID: id, Zone: all[i].Zone, Ephemeral: all[i].Ephemeral})
+			i := slices.IndexFunc(members, func(m Member) bool { return m.ID == id })
+			if isEligible(members[i]) {
+				proxies = append(proxies, Proxy{ID: id, Zone: members[i].Zone, Ephemeral: members[i].Ephemeral})
 			}
-			all = slices.Delete(all, i, i+1)
+			members = slices.Delete(members, i, i+1)
 		}
 	}
-	t.Fatalf("does not come to rest: %+v for %+v, agents %+v", Decide(w, all, free), all, free)
+	t.Fatalf("does not come to rest: %+v for %+v, agents %+v", Decide(w, members, proxies), members, proxies)
 	return nil, nil
 }
 
-// checkBest checks the voters of a group at rest, if it is whole.
-func checkBest(t *rapid.T, w Want, all []Member, free []Agent) {
-	g := group{want: w, all: all}
-	if g.count(good) != w.Voters || g.voters() != w.Voters {
+// checkOptimal checks that a converged cluster with all its voters uses no ephemeral member where a persistent one is
+// available.
+func checkOptimal(t *rapid.T, w Config, members []Member, proxies []Proxy) {
+	g := clusterState{cfg: w, members: members}
+	if g.count(isEligibleVoter) != w.Voters || g.voters() != w.Voters {
 		return
 	}
-	for _, m := range all {
-		if !able(m) || !m.Ephemeral {
+	for _, m := range members {
+		if !isEligible(m) || !m.Ephemeral {
 			continue
 		}
-		if m.Voter && g.count(func(m Member) bool { return candidate(m) && !m.Ephemeral }) > 0 {
-			t.Fatalf("%s votes in place of one with a permanent disk: %+v", m.ID, all)
+		if m.Voter && g.count(func(m Member) bool { return isPromotable(m) && !m.Ephemeral }) > 0 {
+			t.Fatalf("%s votes in place of one with a permanent disk: %+v", m.ID, members)
 		}
-		if g.count(g.stays) <= w.Voters+w.Spares && slices.ContainsFunc(free, func(a Agent) bool { return !a.Ephemeral }) {
-			t.Fatalf("%s is a member in place of one with a permanent disk: %+v, agents %+v", m.ID, all, free)
+		if g.count(g.isStaying) <= w.Voters+w.NonVoters && slices.ContainsFunc(proxies, func(a Proxy) bool { return !a.Ephemeral }) {
+			t.Fatalf("%s is a member in place of one with a permanent disk: %+v, agents %+v", m.ID, members, proxies)
 		}
 	}
 }
 
-func checkRest(t *rapid.T, w Want, all []Member, free []Agent) {
-	g := group{want: w, all: all}
-	have, can := g.count(good), g.count(good)+g.count(candidate)
-	if g.count(func(m Member) bool { return m.Voter && !good(m) }) == 0 && have < oddAtMost(min(w.Voters, can)) {
-		t.Fatalf("%d vote, %d could of %d wanted: %+v", have, can, w.Voters, all)
+func checkConverged(t *rapid.T, w Config, members []Member, proxies []Proxy) {
+	g := clusterState{cfg: w, members: members}
+	have, can := g.count(isEligibleVoter), g.count(isEligibleVoter)+g.count(isPromotable)
+	if g.count(func(m Member) bool { return m.Voter && !isEligibleVoter(m) }) == 0 && have < oddAtMost(min(w.Voters, can)) {
+		t.Fatalf("%d vote, %d could of %d wanted: %+v", have, can, w.Voters, members)
 	}
-	if g.count(func(m Member) bool { return !m.Healthy && m.Silent <= w.DeadAfter }) > 0 {
-		return // whoever is silent for a moment is waited for
+	if g.count(func(m Member) bool { return !m.Healthy && m.SinceContact <= w.DeadTimeout }) > 0 {
+		return // the cluster waits for a briefly unreachable member
 	}
 	waits := func(m Member) bool { return m.Voter && m.Leaving && m.Healthy }
-	pending := func(m Member) bool { return m.Healthy && !m.Stable || !m.Healthy && m.Silent <= g.removeAfter(m) }
+	pending := func(m Member) bool {
+		return m.Healthy && !m.Stable || !m.Healthy && m.SinceContact <= g.removeTimeout(m)
+	}
 	if g.count(waits) > 0 && g.count(pending) == 0 {
-		t.Fatalf("a voter that leaves waits for nothing: %+v", all)
+		t.Fatalf("a voter that leaves waits for nothing: %+v", members)
 	}
 	if have > w.Voters {
-		t.Fatalf("%d vote, %d are wanted: %+v", have, w.Voters, all)
+		t.Fatalf("%d vote, %d are wanted: %+v", have, w.Voters, members)
 	}
-	if spares := g.count(func(m Member) bool { return !m.Voter && able(m) }); spares < w.Spares && len(free) > 0 &&
+	if nonVoters := g.count(func(m Member) bool { return !m.Voter && isEligible(m) }); nonVoters < w.NonVoters && len(proxies) > 0 &&
 		have >= w.Voters {
-		t.Fatalf("%d spares of %d, and %d agents: %+v", spares, w.Spares, len(free), all)
+		t.Fatalf("%d spares of %d, and %d agents: %+v", nonVoters, w.NonVoters, len(proxies), members)
 	}
 }
 
-func apply(all []Member, s Step) []Member {
-	all = slices.Clone(all)
-	if to := slices.IndexFunc(all, func(m Member) bool { return good(m) && !m.Leader }); s.Transfer && to >= 0 {
-		for i := range all {
-			all[i].Leader = i == to
+func applyStep(members []Member, s Step) []Member {
+	members = slices.Clone(members)
+	if to := slices.IndexFunc(members, func(m Member) bool { return isEligibleVoter(m) && !m.Leader }); s.Transfer && to >= 0 {
+		for i := range members {
+			members[i].Leader = i == to
 		}
 	}
-	for i := range all {
-		switch all[i].ID {
+	for i := range members {
+		switch members[i].ID {
 		case s.Promote:
-			all[i].Voter = true
+			members[i].Voter = true
 		case s.Demote:
-			all[i].Voter = false
+			members[i].Voter = false
 		}
 	}
-	return all
+	return members
 }
 
-func majority(all []Member) bool {
+func hasHealthyQuorum(members []Member) bool {
 	voters, healthy := 0, 0
-	for _, m := range all {
+	for _, m := range members {
 		if m.Voter {
 			voters++
 			if m.Healthy {
@@ -313,42 +316,42 @@ func majority(all []Member) bool {
 	return 2*healthy > voters
 }
 
-func drawWant(t *rapid.T) Want {
-	w := want
+func drawConfig(t *rapid.T) Config {
+	w := testConfig
 	w.Voters = rapid.SampledFrom([]int{1, 3, 5, 7}).Draw(t, "voters")
-	w.Spares = rapid.IntRange(0, 3).Draw(t, "spares")
+	w.NonVoters = rapid.IntRange(0, 3).Draw(t, "spares")
 	return w
 }
 
-func drawGroup(t *rapid.T) (all []Member) {
+func drawMembers(t *rapid.T) (members []Member) {
 	zone := rapid.SampledFrom([]string{"", "x", "y", "z"})
 	leads := false
 	for i := range rapid.IntRange(1, 9).Draw(t, "members") {
 		m := Member{ID: string(rune('a' + i)), Voter: i == 0 || rapid.Bool().Draw(t, "voter"), Zone: zone.Draw(t, "zone")}
-		m.Silent = rapid.SampledFrom([]time.Duration{0, 0, 0, 2 * time.Second, 10 * time.Second, 2 * time.Minute,
+		m.SinceContact = rapid.SampledFrom([]time.Duration{0, 0, 0, 2 * time.Second, 10 * time.Second, 2 * time.Minute,
 			time.Hour}).Draw(t, "silent")
-		if m.Silent == 0 {
-			m.Stuck = rapid.SampledFrom([]time.Duration{0, 0, 0, 10 * time.Second, time.Hour}).Draw(t, "stuck")
+		if m.SinceContact == 0 {
+			m.SinceProgress = rapid.SampledFrom([]time.Duration{0, 0, 0, 10 * time.Second, time.Hour}).Draw(t, "stuck")
 		}
-		m.Healthy = m.Silent == 0 && m.Stuck == 0
+		m.Healthy = m.SinceContact == 0 && m.SinceProgress == 0
 		m.Stable = m.Healthy && rapid.IntRange(0, 3).Draw(t, "stable") > 0
-		m.Lasting = m.Stable && rapid.Bool().Draw(t, "lasting")
+		m.LongStable = m.Stable && rapid.Bool().Draw(t, "lasting")
 		m.Connected = !m.Healthy && rapid.IntRange(0, 3).Draw(t, "connected") == 0
 		m.Leaving, m.Wiped = rapid.IntRange(0, 7).Draw(t, "leaving") == 0, !m.Healthy &&
 			rapid.IntRange(0, 7).Draw(t, "replaced") == 0
-		m.Agent, m.Ephemeral = rapid.IntRange(0, 15).Draw(t, "agent") == 0, rapid.Bool().Draw(t, "ephemeral")
+		m.ProxyOnly, m.Ephemeral = rapid.IntRange(0, 15).Draw(t, "agent") == 0, rapid.Bool().Draw(t, "ephemeral")
 		if m.Voter && m.Healthy && !leads {
 			m.Leader, leads = true, true
 		}
-		all = append(all, m)
+		members = append(members, m)
 	}
-	return all
+	return members
 }
 
-func drawAgents(t *rapid.T) (all []Agent) {
+func drawProxies(t *rapid.T) (proxies []Proxy) {
 	for i := range rapid.IntRange(0, 4).Draw(t, "agents") {
-		all = append(all, Agent{ID: string(rune('p' + i)), Zone: rapid.SampledFrom([]string{"", "x", "y"}).Draw(t, "zone"),
+		proxies = append(proxies, Proxy{ID: string(rune('p' + i)), Zone: rapid.SampledFrom([]string{"", "x", "y"}).Draw(t, "zone"),
 			Ephemeral: rapid.Bool().Draw(t, "ephemeral")})
 	}
-	return all
+	return proxies
 }

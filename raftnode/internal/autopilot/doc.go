@@ -1,22 +1,22 @@
-// Package autopilot decides who votes in a group, who is a spare, and who is removed.
+// Package autopilot decides which nodes of a cluster are voters, which are non-voters, and which are removed. It also
+// decides when to raise the cluster's feature level.
 //
-// [Decide] is a pure function. It takes the group as its Raft leader sees it, and returns the
-// next change. Every change leaves a majority of healthy voters, so that it can be committed,
-// and the next one too:
+// [Decide] is a pure function that takes the cluster as seen by its leader and returns the next membership change.
+// Every change leaves a quorum of healthy voters, so that both it and the following change can be committed. The
+// rules are:
 //
-//   - A voter must be healthy, must not be leaving, and must be allowed to be a member. A spare
-//     must catch up before it votes.
-//   - The number of voters grows only to odd numbers, up to the wanted number. An even number
-//     survives no more failures than the odd number below it.
-//   - The number of voters shrinks only towards the wanted number. Fewer voters would mean that
-//     acknowledged data is on fewer disks.
-//   - A spare replaces a dead voter first. The dead voter is demoted, and removed much later if
-//     it has not returned. Without a spare it stays a voter, unless so many are dead that the
-//     group would survive more failures without them.
-//   - A leaving voter is replaced if possible, then demoted, then removed. The last voter
-//     stays.
-//   - A member with a permanent disk comes before one without, in every choice. Among equals, voters
-//     and spares are spread over zones.
-//   - A better spare takes the place of a healthy voter only if all voters are healthy, and if it has
-//     been healthy for long. So a sidecar that is restarted again and again causes few changes.
+//   - A voter must be healthy, must not be leaving, and must be allowed to be a member. A non-voter must catch up
+//     before it is promoted.
+//   - The number of voters only grows to odd numbers, up to the configured number. An even number tolerates no more
+//     failures than the odd number below it.
+//   - The number of voters only shrinks toward the configured number. Fewer voters would put acknowledged data on
+//     fewer disks.
+//   - A dead voter is first replaced by a non-voter, then demoted, and removed much later if it has not returned. If
+//     there is no non-voter, it remains a voter, unless so many voters are dead that the cluster would tolerate more
+//     failures without them.
+//   - A leaving voter is replaced if possible, then demoted, then removed. The last voter is never removed.
+//   - Members with a persistent disk are always preferred. Among equals, voters and non-voters are spread across
+//     zones.
+//   - A better non-voter only replaces a healthy voter if all voters are healthy and the non-voter has been healthy
+//     for a long time, so a node that keeps restarting causes few changes.
 package autopilot

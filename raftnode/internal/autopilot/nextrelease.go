@@ -9,6 +9,6 @@ import (
 
 func init() {
 	if day, err := time.ParseDuration(os.Getenv("TEST_RAISE_AFTER")); err == nil {
-		raiseAfter = day
+		upgradeDelay = day
 	}
 }

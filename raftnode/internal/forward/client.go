@@ -1,6 +1,9 @@
-// Package forward connects each sidecar to the Raft leader. Requests travel over this connection, and
-// pings, from which the two learn about the group. [Client] is the side of the sidecar, and [Server]
-// that of the Raft leader.
+// Package forward connects every node to the Raft leader.
+//
+// Each node keeps one multiplexed connection to the leader, over which it forwards commands, queries and watches. It
+// also sends regular pings, which report its state to the leader and bring back the cluster view. If the leader
+// cannot be reached directly, the connection is relayed through another member. [Client] is the forwarding side and
+// [Server] is the leader's side.
 package forward
 
 import (
@@ -18,35 +21,35 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Config is what a Client uses of its node. All fields are required.
+// Config holds the dependencies of a Client. All fields are required.
 type Config struct {
-	Peers   *peers.Table
-	Port    *peer.Port
-	Replica *replica.Replica
-	Dir     *store.Dir
-	Timing  replica.Timing
-	Boot    func() time.Duration // the boot clock
-	Log     *slog.Logger
-	Relayed func()      // called for each request that travels through another member
-	Serving func() bool // reports whether clients hold or wait for something through this node
+	Peers     *peers.Table
+	Port      *peer.Mux
+	Replica   *replica.Replica
+	Dir       *store.Dir
+	Timing    replica.Timing
+	Boot      func() time.Duration // the boot clock
+	Log       *slog.Logger
+	OnRelayed func()      // called for each request that is relayed through another member
+	Serving   func() bool // reports whether clients hold or wait for resources through this node
 }
 
 // Client keeps a connection to the Raft leader. All methods are safe for concurrent use.
 type Client struct {
-	cfg     Config
-	pingDue replica.Notifier // has a value when the Raft leader should know this node's state at once
-	conn    atomic.Pointer[Conn]
-	refused atomic.Pointer[peer.HelloError] // why the group refuses this node; nil if it does not, or is unknown
+	cfg       Config
+	pingDue   replica.Notifier // signaled to send a ping immediately
+	conn      atomic.Pointer[Conn]
+	rejection atomic.Pointer[peer.HelloError] // why the cluster rejects this node; nil if no rejection is known
 
-	// These belong to the goroutine of Run.
-	replaced    sync.WaitGroup // for the end of connections in whose place there are others
-	dialed      time.Time      // when the Raft leader was last dialed directly
-	missing     string         // the leader that could not be dialed, the last time
-	missingFrom time.Time      // since when
-	doubted     string         // the leader to which a connection has broken: the direct way must be tested
+	// The following fields are owned by the Run goroutine.
+	draining         sync.WaitGroup // tracks superseded connections until they close
+	lastDial         time.Time      // when the leader was last dialed directly
+	unreachable      string         // the leader that the last dial failed to reach
+	unreachableSince time.Time      // when it became unreachable
+	suspect          string         // a leader whose connection broke, so the direct route must be tested
 }
 
-// NewClient returns a Client without a connection. Run makes one.
+// NewClient returns a Client that is not connected until Run is called.
 func NewClient(cfg Config) *Client {
 	return &Client{cfg: cfg, pingDue: replica.NewNotifier()}
 }
@@ -61,16 +64,16 @@ func (c *Client) Conn() (*Conn, error) {
 	return nil, replica.ErrNotLeader
 }
 
-// Leader returns the ID of the Raft leader; empty if it is unknown. If this node's raft does not know
-// the leader, Leader uses the hint of other sidecars. It clears the hint once raft knows the leader.
+// Leader returns the ID of the leader, or "" if it is unknown. If the local raft instance does not know the leader,
+// Leader falls back to the hint from other nodes. It clears the hint once raft knows the leader.
 func (c *Client) Leader() string {
-	if m := c.cfg.Replica.Member(); m != nil {
+	if m := c.cfg.Replica.Instance(); m != nil {
 		if _, id := m.Raft.LeaderWithID(); id != "" {
-			c.cfg.Peers.SetHint(nil)
+			c.cfg.Peers.SetLeaderHint(nil)
 			return string(id)
 		}
 	}
-	return c.cfg.Peers.Hint()
+	return c.cfg.Peers.LeaderHint()
 }
 
 // Term returns the highest term that this node knows.
@@ -78,44 +81,44 @@ func (c *Client) Term() (t uint64) {
 	if v := c.cfg.Peers.View(); v != nil {
 		t = v.Term
 	}
-	if m := c.cfg.Replica.Member(); m != nil {
+	if m := c.cfg.Replica.Instance(); m != nil {
 		t = max(t, m.Raft.CurrentTerm())
 	}
 	return t
 }
 
-// LeaderChanged returns a channel that is closed when the Raft leader, or the way to it, changes.
+// LeaderChanged returns a channel that is closed when the leader, or the route to it, changes.
 func (c *Client) LeaderChanged() <-chan struct{} { return c.cfg.Peers.LeaderChange.Wait() }
 
-// PingNow tells the Raft leader the state of this node at once.
+// PingNow sends this node's state to the leader without waiting for the next ping interval.
 func (c *Client) PingNow() { c.pingDue.Notify() }
 
-// Run keeps a connection to the Raft leader while another node leads, until ctx ends. It closes the
-// connection to a former leader, so that its requests are retried elsewhere.
+// Run maintains a connection to the leader, whenever that is another node, until ctx is done. It closes the
+// connection to a former leader so that pending requests are retried on the new one.
 func (c *Client) Run(ctx context.Context) {
-	defer c.replaced.Wait()
-	defer c.drop()
+	defer c.draining.Wait()
+	defer c.closeConn()
 	for {
 		changed := c.cfg.Peers.LeaderChange.Wait()
 		conn, err := c.Conn()
 		switch {
 		case err != nil:
-			c.drop()
+			c.closeConn()
 			conn = c.connect(ctx)
-		case conn.Via != "" && time.Since(c.dialed) >= directEvery, conn.Via == "" && conn.leader == c.doubted:
-			conn = c.improve(ctx, conn)
+		case conn.Via != "" && time.Since(c.lastDial) >= directDialInterval, conn.Via == "" && conn.leader == c.suspect:
+			conn = c.reroute(ctx, conn)
 		}
 		var broken <-chan struct{}
-		pause := dialEvery
+		delay := dialBackoff
 		switch {
 		case conn != nil:
-			broken, pause = conn.out.quit, checkEvery
+			broken, delay = conn.out.quit, checkInterval
 		case c.cfg.Replica.Leading() != nil:
-			pause = checkEvery
-		case c.Refusal() != "":
-			pause = refusedEvery
-			if refused := c.refused.Load(); refused != nil && refused.Code == peer.CodeGroupFull {
-				pause = fullEvery
+			delay = checkInterval
+		case c.RejectionReason() != "":
+			delay = rejectedBackoff
+			if helloErr := c.rejection.Load(); helloErr != nil && helloErr.Code == peer.CodeClusterFull {
+				delay = clusterFullBackoff
 			}
 		}
 		select {
@@ -123,7 +126,7 @@ func (c *Client) Run(ctx context.Context) {
 			return
 		case <-changed:
 		case <-broken:
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
@@ -134,43 +137,42 @@ func (c *Client) connect(ctx context.Context) *Conn {
 	leader := c.Leader()
 	switch leader {
 	case c.cfg.Peers.Self.ID:
-		c.refused.Store(nil)
+		c.rejection.Store(nil)
 		return nil
 	case "":
 		return nil
 	}
-	ctx, cancel := c.whileLeader(ctx, leader)
+	ctx, cancel := c.leaderContext(ctx, leader)
 	defer cancel()
-	if c.doubted != leader {
-		c.doubted = ""
+	if c.suspect != leader {
+		c.suspect = ""
 	}
 	direct, h, err := c.dial(ctx, leader)
 	if err == nil {
-		c.missing = ""
-		return c.use(c.newConn(direct, h, ""))
+		c.unreachable = ""
+		return c.setConn(c.newConn(direct, h, ""))
 	}
-	c.NoteRefusal(leader, err)
-	if !c.isMissing(leader, err) {
+	c.RecordRejection(leader, err)
+	if !c.shouldRelay(leader, err) {
 		return nil
 	}
-	if relayed := c.connectThrough(ctx, leader); relayed != nil {
-		return c.use(relayed)
+	if relayed := c.connectViaRelay(ctx, leader); relayed != nil {
+		return c.setConn(relayed)
 	}
-	c.missingFrom = time.Now() // the leader may be dead: do not try relays at each dial
+	c.unreachableSince = time.Now() // the leader may be dead, so do not try relays after every dial
 	return nil
 }
 
-// use makes a connection the one for all requests.
-func (c *Client) use(conn *Conn) *Conn {
-	c.refused.Store(nil)
+// setConn makes conn the connection for all new requests.
+func (c *Client) setConn(conn *Conn) *Conn {
+	c.rejection.Store(nil)
 	c.conn.Store(conn)
 	c.cfg.Peers.LeaderChange.Send()
 	return conn
 }
 
-// whileLeader returns a context that also ends when there is another Raft leader, or the leader has
-// another address.
-func (c *Client) whileLeader(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
+// leaderContext returns a child of ctx that is canceled when the leader or its address changes.
+func (c *Client) leaderContext(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	address := c.cfg.Peers.Get(leader).Address
 	go func() {
@@ -192,83 +194,82 @@ func (c *Client) whileLeader(ctx context.Context, leader string) (context.Contex
 
 // dial connects to the node that this node believes to be the Raft leader.
 func (c *Client) dial(ctx context.Context, leader string) (net.Conn, peer.Hello, error) {
-	c.dialed = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Port.Within(dialTimeout))
+	c.lastDial = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Port.WithRTT(dialTimeout))
 	defer cancel()
 	return c.cfg.Port.Dial(ctx, peer.KindForward, leader)
 }
 
-// isMissing reports whether the Raft leader has not answered for relayAfter. err is the error of the
-// last dial. The port of a leader that has just been killed refuses at once, and another leader is
-// elected sooner than that.
-func (c *Client) isMissing(leader string, err error) bool {
-	if _, answered := errors.AsType[*peer.HelloError](err); answered {
-		c.missing = ""
+// shouldRelay reports whether the leader has been unreachable for relayDelay, given the error from the latest dial.
+// The delay avoids needless relaying when the leader has just been killed: its port refuses connections immediately,
+// and a new leader is elected before the delay has passed.
+func (c *Client) shouldRelay(leader string, err error) bool {
+	if _, responded := errors.AsType[*peer.HelloError](err); responded {
+		c.unreachable = ""
 		return false
 	}
-	if c.missing != leader {
-		c.missing, c.missingFrom = leader, c.dialed
+	if c.unreachable != leader {
+		c.unreachable, c.unreachableSince = leader, c.lastDial
 	}
-	return time.Since(c.missingFrom) >= c.cfg.Port.Within(relayAfter)
+	return time.Since(c.unreachableSince) >= c.cfg.Port.WithRTT(relayDelay)
 }
 
-// NoteRefusal records and logs why the node id, usually the Raft leader, refuses this node. An
-// unreachable node is only a debug message.
-func (c *Client) NoteRefusal(id string, err error) {
-	refused, ok := errors.AsType[*peer.HelloError](err)
-	if !ok || refused.Code == peer.CodeWrongTarget || refused.Code == peer.CodeNotServed ||
-		refused.Code == peer.CodeNotFormed || refused.Code == peer.CodeClusterName && refused.Peer.NodeID != id {
+// RecordRejection records and logs why the given node, usually the leader, rejects this node. If the node was merely
+// unreachable, it only logs a debug message.
+func (c *Client) RecordRejection(id string, err error) {
+	helloErr, ok := errors.AsType[*peer.HelloError](err)
+	if !ok || helloErr.Code == peer.CodeWrongTarget || helloErr.Code == peer.CodeNotServed ||
+		helloErr.Code == peer.CodeNotBootstrapped || helloErr.Code == peer.CodeClusterName && helloErr.Peer.NodeID != id {
 		c.cfg.Log.Debug("cannot reach the Raft leader", "leader", c.cfg.Peers.NameOf(id), "err", err)
 		return
 	}
-	if old := c.refused.Swap(refused); old == nil || old.Error() != refused.Error() {
-		c.cfg.Log.Error("the group refuses this node", "peer", c.cfg.Peers.NameOf(id), "err", refused)
+	if old := c.rejection.Swap(helloErr); old == nil || old.Error() != helloErr.Error() {
+		c.cfg.Log.Error("the group refuses this node", "peer", c.cfg.Peers.NameOf(id), "err", helloErr)
 	}
 }
 
-// errUnused closes a connection that is no longer used.
-var errUnused = errors.New("there is another Raft leader, or a better way to it")
+// errSuperseded is the reason for closing a connection that is no longer needed.
+var errSuperseded = errors.New("there is another Raft leader, or a better way to it")
 
-// drop closes the connection, if there is one, and fails its requests.
-func (c *Client) drop() {
+// closeConn closes the current connection, if any, and fails its pending requests.
+func (c *Client) closeConn() {
 	if conn := c.conn.Swap(nil); conn != nil {
-		c.cfg.Peers.SetLed() // the leader may be dead
+		c.cfg.Peers.SetConnectedToLeader() // the leader may be dead
 		if conn.isBroken() {
-			c.doubted = conn.leader
+			c.suspect = conn.leader
 		}
-		conn.end(errUnused)
+		conn.closeAndWait(errSuperseded)
 	}
 }
 
 // IsLeaderless reports whether this node neither leads nor has a connection to the Raft leader.
-func (c *Client) IsLeaderless() bool { return c.LeaderLasts() <= 0 }
+func (c *Client) IsLeaderless() bool { return c.LeaderTTL() <= 0 }
 
-// LeaderLasts returns when to call it again, or 0 if this node has no Raft leader. raft does not tell
-// an agent that the leader has changed. So an agent also counts a leader that is silent for too long
-// as lost.
-func (c *Client) LeaderLasts() time.Duration {
+// LeaderTTL returns how long the caller may assume that there is a leader before checking again, or 0 if this node
+// has none. A proxy does not run raft and is not notified of leader changes, so it also considers the leader lost
+// after LeaderTimeout without contact.
+func (c *Client) LeaderTTL() time.Duration {
 	conn, err := c.Conn()
 	switch {
 	case c.cfg.Replica.Leading() != nil:
-		return checkEvery
+		return checkInterval
 	case err != nil:
 		return 0
-	case c.cfg.Replica.Member() != nil:
-		return checkEvery
+	case c.cfg.Replica.Instance() != nil:
+		return checkInterval
 	}
 	leader := c.cfg.Peers.Get(conn.leader)
-	return max(0, c.LeaderTimeout()-leader.Silence())
+	return max(0, c.LeaderTimeout()-leader.SinceLastContact())
 }
 
-// LeaderTimeout returns how long an agent waits for an answer of the Raft leader before it searches
-// for another one.
-func (c *Client) LeaderTimeout() time.Duration { return max(3*PingEvery, 2*c.cfg.Timing.Heartbeat) }
+// LeaderTimeout returns how long a proxy waits for a response from the leader before searching for another one.
+func (c *Client) LeaderTimeout() time.Duration { return max(3*PingInterval, 2*c.cfg.Timing.Heartbeat) }
 
-// Refusal returns why the group refuses this node; empty if this node has a Raft leader, or if that
-// is unknown.
-func (c *Client) Refusal() string {
-	if refused := c.refused.Load(); refused != nil && c.IsLeaderless() {
-		return refused.Error()
+// RejectionReason returns why the cluster rejects this node. It returns "" if this node has a leader or no rejection
+// is known.
+func (c *Client) RejectionReason() string {
+	if helloErr := c.rejection.Load(); helloErr != nil && c.IsLeaderless() {
+		return helloErr.Error()
 	}
 	return ""
 }

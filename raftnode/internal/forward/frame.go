@@ -14,51 +14,51 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// frameHead is the size of a frame without its payload. The forwarding protocol sends frames over
-// one connection from a sidecar to the Raft leader:
+// frameHeaderSize is the size of a frame without its payload. The forwarding protocol exchanges frames over a single
+// connection from a node to the leader:
 //
-//	length uint32 | call uint64 | kind byte | payload
+//	length uint32 | request ID uint64 | kind byte | payload
 //
-// Each request has one response with the same call number. Responses may arrive in any order.
-const frameHead = 4 + 8 + 1
+// A response carries the ID of its request. Responses may arrive in any order.
+const frameHeaderSize = 4 + 8 + 1
 
-// The kinds of frames. All releases use the same numbers, so never change one. A release refuses an
-// unknown request with errUnknownRequest, and takes an unknown response for an unknown outcome.
+// Frame kinds. The numbers are shared by all releases and must never change. A node rejects an unknown request kind
+// with errUnknownRequest, and treats an unknown response kind as an unknown outcome.
 const (
-	frameCommand byte = 1 // a lease.Command; the answer is a lease.Result
-	frameQuery   byte = 2 // a lease.Query; the answer is a lease.Answer, confirmed by a majority
-	frameWatch   byte = 3 // a replica.Watch as JSON; answered when it is outdated
-	frameUnwatch byte = 4 // ends the watch with this call number; not answered
-	framePing    byte = 5 // a ping as JSON; the answer is a pong
-	frameNews    byte = 6 // answered when there is a reason to ping
-	frameRemove  byte = 7 // the ID of a member; answered when it is removed
-	frameEcho    byte = 8 // any bytes; the answer has the same ones
+	frameCommand     byte = 1 // a lease.Command; the response is a lease.Result
+	frameQuery       byte = 2 // a lease.Query; the response is a linearizable lease.QueryResult
+	frameWatch       byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
+	frameUnwatch     byte = 4 // cancels the watch with this request ID; has no response
+	framePing        byte = 5 // a ping as JSON; the response is a pong
+	frameAwaitUpdate byte = 6 // long poll; the response is sent when there is a reason to ping
+	frameRemove      byte = 7 // a member ID; the response is sent once the member is removed
+	frameEcho        byte = 8 // arbitrary bytes, which the response repeats
 
-	frameAnswer         byte = 128 // the payload depends on the request
-	frameNotApplied     byte = 129 // nothing happened; the payload says why
-	frameOutcomeUnknown byte = 130 // the outcome is unknown; the payload says why
-	frameFull           byte = 131 // nothing happened: overloaded
-	frameNotLeader      byte = 132 // nothing happened: ask another
-	frameNoQuorum       byte = 133 // nothing happened: no majority answered
-	frameTooLarge       byte = 134 // the answer exceeds maxFrame; a command was applied
+	frameOK             byte = 128 // success; the payload depends on the request
+	frameNotApplied     byte = 129 // not applied; the payload is the reason
+	frameOutcomeUnknown byte = 130 // outcome unknown; the payload is the reason
+	frameOverloaded     byte = 131 // not applied: the leader is overloaded
+	frameNotLeader      byte = 132 // not applied: this node is not the leader
+	frameNoQuorum       byte = 133 // not applied: no quorum responded
+	frameTooLarge       byte = 134 // the response exceeds maxFrameSize; a command was still applied
 )
 
-// RefusedError is a reason for which a request had no effect. It wraps [replica.ErrNotApplied], and
-// equals the same reason after it was sent to another sidecar.
-type RefusedError string
+// RejectedError is the reason why a request had no effect. It wraps [replica.ErrNotApplied], and still compares equal
+// after being sent to another node.
+type RejectedError string
 
-func (e RefusedError) Error() string { return string(e) }
+func (e RejectedError) Error() string { return string(e) }
 
-func (RefusedError) Unwrap() error { return replica.ErrNotApplied }
+func (RejectedError) Unwrap() error { return replica.ErrNotApplied }
 
-// errUnknownRequest refuses a request that the Raft leader cannot decode.
-const errUnknownRequest RefusedError = "the Raft leader does not understand this request: upgrade it"
+// errUnknownRequest rejects a request that the leader cannot decode.
+const errUnknownRequest RejectedError = "the Raft leader does not understand this request: upgrade it"
 
-// errorFrame returns the frame that reports an error to the caller. [refusal] is its reverse.
+// errorFrame returns the frame that reports err to the caller. It is the inverse of [errorFromFrame].
 func errorFrame(err error) (kind byte, payload []byte) {
 	switch {
 	case errors.Is(err, replica.ErrQueueFull):
-		return frameFull, nil
+		return frameOverloaded, nil
 	case errors.Is(err, replica.ErrNotLeader):
 		return frameNotLeader, nil
 	case errors.Is(err, replica.ErrNoQuorum):
@@ -69,19 +69,19 @@ func errorFrame(err error) (kind byte, payload []byte) {
 	return frameOutcomeUnknown, []byte(err.Error())
 }
 
-// refusal returns the error that a response reports; nil for an answer.
-func refusal(kind byte, payload []byte) error {
+// errorFromFrame returns the error that a response frame reports, or nil for a successful response.
+func errorFromFrame(kind byte, payload []byte) error {
 	switch kind {
-	case frameAnswer:
+	case frameOK:
 		return nil
 	case frameNotLeader:
 		return replica.ErrNotLeader
 	case frameNoQuorum:
 		return replica.ErrNoQuorum
-	case frameFull:
+	case frameOverloaded:
 		return replica.ErrQueueFull
 	case frameNotApplied:
-		return RefusedError(payload)
+		return RejectedError(payload)
 	}
 	return fmt.Errorf("the Raft leader could not tell: %s", payload)
 }
@@ -89,7 +89,7 @@ func refusal(kind byte, payload []byte) error {
 // errTooSlow means that a peer does not read fast enough.
 var errTooSlow = errors.New("the peer reads too slowly")
 
-// frameWriter writes frames from one goroutine. Each write contains all waiting frames.
+// frameWriter writes frames from a single goroutine, coalescing all queued frames into one write.
 type frameWriter struct {
 	conn  net.Conn
 	mu    sync.Mutex
@@ -103,18 +103,18 @@ func newFrameWriter(c net.Conn) *frameWriter {
 	return &frameWriter{conn: c, ready: replica.NewNotifier(), quit: make(chan struct{})}
 }
 
-// send queues a frame and never blocks. It fails the connection if more than maxUnsent bytes wait.
-func (w *frameWriter) send(call uint64, kind byte, payload []byte) error {
+// send queues a frame without blocking. It fails the connection if more than maxUnsentBytes are queued.
+func (w *frameWriter) send(id uint64, kind byte, payload []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
 		return w.err
 	}
-	if frameHead-4+len(payload) > maxFrame {
+	if frameHeaderSize-4+len(payload) > maxFrameSize {
 		kind, payload = frameTooLarge, nil // otherwise the reader would close the connection
 	}
-	w.buf = appendFrame(w.buf, call, kind, payload)
-	if len(w.buf) > maxUnsent {
+	w.buf = appendFrame(w.buf, id, kind, payload)
+	if len(w.buf) > maxUnsentBytes {
 		w.failLocked(errTooSlow)
 		return w.err
 	}
@@ -122,13 +122,13 @@ func (w *frameWriter) send(call uint64, kind byte, payload []byte) error {
 	return nil
 }
 
-func appendFrame(b []byte, call uint64, kind byte, payload []byte) []byte {
-	b = binary.BigEndian.AppendUint32(b, uint32(frameHead-4+len(payload)))
-	b = binary.BigEndian.AppendUint64(b, call)
+func appendFrame(b []byte, id uint64, kind byte, payload []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(frameHeaderSize-4+len(payload)))
+	b = binary.BigEndian.AppendUint64(b, id)
 	return append(append(b, kind), payload...)
 }
 
-// fail closes the connection, for the reader too.
+// fail closes the connection, which also unblocks the reader.
 func (w *frameWriter) fail(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -144,7 +144,7 @@ func (w *frameWriter) failLocked(err error) {
 }
 
 func (w *frameWriter) run() {
-	var spare []byte
+	var reuse []byte
 	for {
 		select {
 		case <-w.quit:
@@ -153,26 +153,26 @@ func (w *frameWriter) run() {
 		}
 		w.mu.Lock()
 		out := w.buf
-		w.buf = spare[:0]
+		w.buf = reuse[:0]
 		w.mu.Unlock()
 		if _, err := w.conn.Write(out); err != nil {
 			w.fail(err)
 			return
 		}
-		if spare = out; cap(spare) > keepBuffer {
-			spare = nil
+		if reuse = out; cap(reuse) > maxReusedBufferSize {
+			reuse = nil
 		}
 	}
 }
 
 // readFrame reads one frame. The caller owns the payload.
-func readFrame(in *bufio.Reader) (call uint64, kind byte, payload []byte, err error) {
-	var head [frameHead]byte
+func readFrame(in *bufio.Reader) (id uint64, kind byte, payload []byte, err error) {
+	var head [frameHeaderSize]byte
 	if _, err := io.ReadFull(in, head[:]); err != nil {
 		return 0, 0, nil, err
 	}
 	size := binary.BigEndian.Uint32(head[:])
-	if size < 9 || size > maxFrame {
+	if size < 9 || size > maxFrameSize {
 		return 0, 0, nil, fmt.Errorf("invalid frame size: %d bytes", size)
 	}
 	payload = make([]byte, size-9)
@@ -186,8 +186,8 @@ func toJSON(v any) []byte {
 	return b
 }
 
-// idleTimeoutConn is a connection whose reads fail after [idleTimeout] without a byte. Each
-// read has its own timeout, so a busy connection never fails.
+// idleTimeoutConn is a connection whose reads fail if no data arrives for [idleTimeout]. Each read gets a new
+// deadline, so a busy connection never times out.
 type idleTimeoutConn struct{ net.Conn }
 
 func (c idleTimeoutConn) Read(b []byte) (int, error) {

@@ -13,26 +13,26 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-func TestFramesArriveWholeAndInOrder(t *testing.T) {
-	near, far := net.Pipe()
-	w := newFrameWriter(near)
-	ended := make(chan struct{})
-	go func() { w.run(); close(ended) }()
+func TestFrames_RoundTrip_PreservesContentAndOrder(t *testing.T) {
+	local, remote := net.Pipe()
+	w := newFrameWriter(local)
+	done := make(chan struct{})
+	go func() { w.run(); close(done) }()
 	payloads := [][]byte{nil, []byte("x"), bytes.Repeat([]byte("long "), 50_000)}
 	for i, p := range payloads {
 		if err := w.send(uint64(1)<<60+uint64(i), byte(i+1), p); err != nil {
 			t.Fatal(err)
 		}
 	}
-	in := bufio.NewReader(far)
+	in := bufio.NewReader(remote)
 	for i, p := range payloads {
-		call, kind, got, err := readFrame(in)
-		if err != nil || call != uint64(1)<<60+uint64(i) || kind != byte(i+1) || !bytes.Equal(got, p) {
-			t.Fatalf("frame %d: call %d kind %d, %d bytes, %v", i, call, kind, len(got), err)
+		id, kind, got, err := readFrame(in)
+		if err != nil || id != uint64(1)<<60+uint64(i) || kind != byte(i+1) || !bytes.Equal(got, p) {
+			t.Fatalf("frame %d: call %d kind %d, %d bytes, %v", i, id, kind, len(got), err)
 		}
 	}
 	w.fail(io.EOF)
-	<-ended
+	<-done
 	if err := w.send(1, 1, nil); !errors.Is(err, io.EOF) {
 		t.Errorf("sent after the end: %v", err)
 	}
@@ -41,21 +41,21 @@ func TestFramesArriveWholeAndInOrder(t *testing.T) {
 	}
 }
 
-// TestAppendFrame_AnyRelease_SameBytes: messages_test.go compares what the frames contain.
-func TestAppendFrame_AnyRelease_SameBytes(t *testing.T) {
+// This test covers the frame header; messages_test.go covers the payloads.
+func TestAppendFrame_WireFormat_IsUnchanged(t *testing.T) {
 	const want = "\x00\x00\x00\x0b" + "\x00\x00\x00\x00\x00\x00\x01\x02" + "\x05" + "{}"
 	if got := appendFrame(nil, 0x102, framePing, []byte("{}")); string(got) != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
 
-func TestFrameThatIsTooLargeOrCutShortIsRefused(t *testing.T) {
+func TestReadFrame_InvalidSizeOrTruncated_IsRejected(t *testing.T) {
 	frame := func(size uint32, rest int) *bufio.Reader {
 		b := binary.BigEndian.AppendUint32(nil, size)
 		return bufio.NewReader(bytes.NewReader(append(b, make([]byte, rest)...)))
 	}
 	for what, in := range map[string]*bufio.Reader{
-		"too large": frame(maxFrame+1, 100), "absurd": frame(1<<32-1, 100), "too small": frame(8, 100), "empty": frame(0, 100),
+		"too large": frame(maxFrameSize+1, 100), "absurd": frame(1<<32-1, 100), "too small": frame(8, 100), "empty": frame(0, 100),
 		"cut short": frame(100, 50), "without a head": frame(100, 3),
 	} {
 		if _, _, _, err := readFrame(in); err == nil {
@@ -67,17 +67,17 @@ func TestFrameThatIsTooLargeOrCutShortIsRefused(t *testing.T) {
 	}
 }
 
-// A peer that does not read is cut off, and nobody waits for it.
-func TestPeerThatDoesNotReadIsCutOff(t *testing.T) {
+// A peer that does not read is disconnected, and send never blocks on it.
+func TestFrameWriter_SlowReader_IsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		near, far := net.Pipe()
-		defer far.Close()
-		w := newFrameWriter(near)
+		local, remote := net.Pipe()
+		defer remote.Close()
+		w := newFrameWriter(local)
 		go w.run()
-		big := make([]byte, maxFrame/2)
+		big := make([]byte, maxFrameSize/2)
 		var err error
-		for range 2 * maxUnsent / len(big) {
-			if err = w.send(1, frameAnswer, big); err != nil {
+		for range 2 * maxUnsentBytes / len(big) {
+			if err = w.send(1, frameOK, big); err != nil {
 				break
 			}
 		}
@@ -88,72 +88,72 @@ func TestPeerThatDoesNotReadIsCutOff(t *testing.T) {
 	})
 }
 
-func TestWhatARefusalTellsIsKept(t *testing.T) {
-	for kind, nothing := range map[byte]bool{frameNotLeader: true, frameNoQuorum: true, frameNotApplied: true,
+func TestErrorFromFrame_PreservesNotApplied(t *testing.T) {
+	for kind, notApplied := range map[byte]bool{frameNotLeader: true, frameNoQuorum: true, frameNotApplied: true,
 		frameOutcomeUnknown: false, 99: false} {
-		if got := errors.Is(refusal(kind, []byte("why")), replica.ErrNotApplied); got != nothing {
+		if got := errors.Is(errorFromFrame(kind, []byte("why")), replica.ErrNotApplied); got != notApplied {
 			t.Errorf("kind %d: nothing happened %v", kind, got)
 		}
 	}
-	if !errors.Is(refusal(frameFull, nil), replica.ErrQueueFull) {
+	if !errors.Is(errorFromFrame(frameOverloaded, nil), replica.ErrQueueFull) {
 		t.Error("overloaded is lost")
 	}
 }
 
-// Calls that had left when the connection ended may have happened, whyever it ended.
-func TestCallsOfABrokenLinkAreUnknown(t *testing.T) {
-	for _, why := range []error{io.EOF, replica.ErrNotLeader, replica.ErrClosing} {
-		near, far := net.Pipe()
-		l := &Conn{out: newFrameWriter(near), calls: map[uint64]func([]byte, error){}}
+// A request that was sent before the connection closed may have been applied, regardless of why it closed.
+func TestConn_Closed_PendingRequestsHaveUnknownOutcome(t *testing.T) {
+	for _, cause := range []error{io.EOF, replica.ErrNotLeader, replica.ErrClosing} {
+		local, remote := net.Pipe()
+		l := &Conn{out: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
 		l.wg.Go(l.out.run)
 		got := make(chan error, 1)
-		if _, err := l.call(frameCommand, nil, func(_ []byte, err error) { got <- err }); err != nil {
+		if _, err := l.send(frameCommand, nil, func(_ []byte, err error) { got <- err }); err != nil {
 			t.Fatal(err)
 		}
-		l.close(why)
+		l.close(cause)
 		l.wg.Wait()
-		far.Close()
+		remote.Close()
 		if err := <-got; err == nil || errors.Is(err, replica.ErrNotApplied) {
-			t.Errorf("%v: told as %v", why, err)
+			t.Errorf("%v: told as %v", cause, err)
 		}
-		if _, err := l.call(frameCommand, nil, func([]byte, error) { t.Error("called back") }); !errors.Is(err,
+		if _, err := l.send(frameCommand, nil, func([]byte, error) { t.Error("called back") }); !errors.Is(err,
 			replica.ErrNotApplied) {
 			t.Errorf("a call that never left: %v", err)
 		}
 	}
 }
 
-func TestErrorFrame_Refusal_IsTheSameError(t *testing.T) {
-	for _, err := range []error{replica.ErrQueueFull, replica.ErrNotLeader, replica.ErrNoQuorum, RefusedError("why"),
+func TestErrorFrame_RoundTrip_PreservesError(t *testing.T) {
+	for _, err := range []error{replica.ErrQueueFull, replica.ErrNotLeader, replica.ErrNoQuorum, RejectedError("why"),
 		errUnknownRequest} {
-		if got := refusal(errorFrame(err)); got != err {
+		if got := errorFromFrame(errorFrame(err)); got != err {
 			t.Errorf("%v arrives as %v", err, got)
 		}
 	}
-	const later byte = 200 // a response of a later release
-	for _, err := range []error{refusal(errorFrame(errors.New("unknown"))), refusal(later, nil)} {
+	const later byte = 200 // a response kind from a later release
+	for _, err := range []error{errorFromFrame(errorFrame(errors.New("unknown"))), errorFromFrame(later, nil)} {
 		if err == nil || errors.Is(err, replica.ErrNotApplied) {
 			t.Errorf("an unknown outcome arrives as %v", err)
 		}
 	}
 }
 
-func TestAnswerThatIsTooLargeCostsOnlyItself(t *testing.T) {
-	near, far := net.Pipe()
-	defer far.Close()
-	w := newFrameWriter(near)
+func TestFrameWriter_OversizedResponse_KeepsConnectionOpen(t *testing.T) {
+	local, remote := net.Pipe()
+	defer remote.Close()
+	w := newFrameWriter(local)
 	go w.run()
 	defer w.fail(io.EOF)
-	huge := make([]byte, maxFrame)
+	huge := make([]byte, maxFrameSize)
 	go func() {
-		w.send(1, frameAnswer, huge)
-		w.send(2, frameAnswer, nil)
+		w.send(1, frameOK, huge)
+		w.send(2, frameOK, nil)
 	}()
-	in := bufio.NewReader(far)
-	for i, want := range []byte{frameTooLarge, frameAnswer} {
-		call, kind, payload, err := readFrame(in)
-		if err != nil || call != uint64(i+1) || kind != want || len(payload) != 0 {
-			t.Fatalf("frame %d: call %d, kind %d, %d bytes, %v", i, call, kind, len(payload), err)
+	in := bufio.NewReader(remote)
+	for i, want := range []byte{frameTooLarge, frameOK} {
+		id, kind, payload, err := readFrame(in)
+		if err != nil || id != uint64(i+1) || kind != want || len(payload) != 0 {
+			t.Fatalf("frame %d: call %d, kind %d, %d bytes, %v", i, id, kind, len(payload), err)
 		}
 	}
 }

@@ -4,32 +4,32 @@ import "time"
 
 // Limits of the connection to the Raft leader.
 const (
-	// MaxSidecars is how many other sidecars the Raft leader serves. It keeps the rest of
-	// peer.DefaultMaxConns and of lease.MaxSessions for members, probes and restarted sidecars.
-	MaxSidecars = 800
+	// MaxNodes is the number of other nodes that the leader serves. The remainder of peer.DefaultMaxConns and
+	// lease.MaxSessions is reserved for members, probes and restarted nodes.
+	MaxNodes = 800
 
-	maxFrame       = 16 << 20 // bytes of one frame; above any answer within lease's limits
-	maxUnsent      = 64 << 20 // bytes that wait to be written to one peer; beyond that it is disconnected
-	keepBuffer     = 1 << 20  // the largest write buffer that is kept for the next write
-	maxCalls       = 1 << 15  // open calls of one peer
-	PingEvery      = 250 * time.Millisecond
-	CalmPingEvery  = time.Second            // of a member whose state does not change; all releases expect a ping every 1.5 s
-	prepareTimeout = 100 * time.Millisecond // for requests that reach a new Raft leader before it is ready to serve
-	idleTimeout    = 3 * time.Second        // a connection that is silent for this long is closed
+	maxFrameSize        = 16 << 20 // larger than any response within package lease's limits
+	maxUnsentBytes      = 64 << 20 // a peer with more queued output is disconnected
+	maxReusedBufferSize = 1 << 20  // larger write buffers are not reused
+	maxPendingRequests  = 1 << 15  // per connection
+	PingInterval        = 250 * time.Millisecond
+	IdlePingInterval    = time.Second            // for a member whose state is unchanged; all releases expect a ping every 1.5 s
+	prepareTimeout      = 100 * time.Millisecond // how long a request waits for a new leader to become ready
+	idleTimeout         = 3 * time.Second        // a connection that receives nothing for this long is closed
 
-	dialTimeout  = time.Second
-	dialEvery    = 100 * time.Millisecond // while there is no connection
-	refusedEvery = 500 * time.Millisecond // while the Raft leader refuses this node
-	fullEvery    = 10 * time.Second       // while the group has no room for this node, and perhaps for thousands
-	checkEvery   = time.Second            // while there is one, if no change of leader is reported
+	dialTimeout        = time.Second
+	dialBackoff        = 100 * time.Millisecond // while there is no connection
+	rejectedBackoff    = 500 * time.Millisecond // while the leader rejects this node
+	clusterFullBackoff = 10 * time.Second       // while the cluster is full, since thousands of nodes may be retrying
+	checkInterval      = time.Second            // while connected, unless a leader change is reported
 
-	maxRelays   = 5                       // members that are asked at once for a connection to the Raft leader
-	relayAfter  = dialTimeout             // how long the Raft leader must be unreachable before that
-	hopTimeout  = 1500 * time.Millisecond // for each half of the way through a member
-	directEvery = 5 * time.Second         // while there is only such a connection, the leader is dialed this often
+	maxRelays          = 5                       // members asked in parallel to relay a connection
+	relayDelay         = dialTimeout             // how long the leader must be unreachable before relaying
+	hopTimeout         = 1500 * time.Millisecond // for each of the two hops of a relayed connection
+	directDialInterval = 5 * time.Second         // how often a relayed node retries the direct route
 
-	// testBytes must travel over a new way, there and back: several full TCP segments. More would delay raft's
-	// heartbeats on a link of peer.SlowestLink.
-	testBytes   = 8 << 10
-	testTimeout = 2 * time.Second
+	// routeTestBytes is the size of the echo request that tests a new route. It fills several TCP segments. A larger
+	// one would delay raft's heartbeats on a link as slow as peer.MinBandwidth.
+	routeTestBytes   = 8 << 10
+	routeTestTimeout = 2 * time.Second
 )

@@ -11,142 +11,143 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// ping is the state of a sidecar, which it sends to the Raft leader every PingEvery.
+// ping is the state that a node sends to the leader once per PingInterval.
 type ping struct {
-	View      uint64      `json:"view"` // version of the cluster view that it has
-	Leaving   bool        `json:"leaving"`
-	Log       peer.LogEnd `json:"log"`
-	Term      uint64      `json:"term"`
-	Committed uint64      `json:"committed"`
-	peer.Condition
+	View      uint64           `json:"view"` // version of the sender's cluster view
+	Leaving   bool             `json:"leaving"`
+	Log       peer.LogPosition `json:"log"`
+	Term      uint64           `json:"term"`
+	Committed uint64           `json:"committed"`
+	peer.NodeStatus
 }
 
-func (c *Client) ownState() (p ping) {
+func (c *Client) buildPing() (p ping) {
 	if v := c.cfg.Peers.View(); v != nil {
 		p.View = v.Version
 	}
-	p.Leaving, p.Condition = c.cfg.Peers.Self.Leaving.Load(), c.cfg.Peers.Self.Condition()
-	m := c.cfg.Replica.Member()
+	p.Leaving, p.NodeStatus = c.cfg.Peers.Self.Leaving.Load(), c.cfg.Peers.Self.Status()
+	m := c.cfg.Replica.Instance()
 	if m == nil {
 		return p
 	}
 	p.Term, p.Committed = c.cfg.Dir.StoredTerm(), m.Committed()
-	if c.cfg.Dir.Membership().Logged { // before that, the node could lose its log unnoticed
+	if c.cfg.Dir.Membership().LogInitialized { // until then, the node could lose its log unnoticed
 		p.Log = m.LogEnd()
 		p.Log.Applied, p.Log.Replaying = m.Applied(), c.cfg.Replica.Replaying()
 	}
 	return p
 }
 
-// pong is the Raft leader's answer to a ping.
+// pong is the leader's response to a ping.
 type pong struct {
-	// index up to which the leader has applied the log (guard 2 lowers the commit index in
-	// AppendEntries)
-	Applied  uint64        `json:"applied"`
-	Followed time.Duration `json:"followed"` // time since a majority was last known to follow the leader
-	Nodes    []nodeNews    `json:"nodes"`
-	View     *peers.View   `json:"view,omitempty"` // nil if the caller has it
+	// Applied is the leader's applied index. Followers cannot derive it from AppendEntries, where the commit index is
+	// capped at the last entry sent.
+	Applied     uint64        `json:"applied"`
+	SinceQuorum time.Duration `json:"followed"` // time since a quorum was last known to follow the leader
+	Nodes       []nodeUpdate  `json:"nodes"`
+	View        *peers.View   `json:"view,omitempty"` // nil if the sender's view is current
 
-	Ended string `json:"ended,omitempty"` // the cluster, if it is gone for good; then the other fields are empty
+	Dissolved string `json:"ended,omitempty"` // the cluster ID if it is permanently dissolved; all other fields are then empty
 }
 
-// nodeNews is the leader's information about one sidecar.
-type nodeNews struct {
-	ID        string        `json:"id"`
-	Ago       time.Duration `json:"ago"`       // time since the last contact; about 292 years if there was none
-	Connected bool          `json:"connected"` // its process has a connection to the leader now
-	Life      peer.Life     `json:"life"`
+// nodeUpdate is the leader's information about one node.
+type nodeUpdate struct {
+	ID           string           `json:"id"`
+	SinceContact time.Duration    `json:"ago"`       // time since the last contact; about 292 years if there was none
+	Connected    bool             `json:"connected"` // whether it is currently connected to the leader
+	Incarnation  peer.Incarnation `json:"life"`
 }
 
-// ping records a ping and returns the answer. It returns an error if this node does not lead, or no
-// majority follows it yet.
-func (c *serverConn) ping(payload []byte) ([]byte, error) {
+// handlePing records a ping and returns the encoded pong. It returns an error if this node is not the leader, or if
+// no quorum is following it yet.
+func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 	table, h := c.Peers, c.hello
 	var p ping
 	if json.Unmarshal(payload, &p) != nil {
 		return nil, errUnknownRequest
 	}
-	if code, why := c.Admit(h); code != "" { // the feature level has risen since
-		c.out.fail(errors.New(why))
+	if code, reason := c.Admit(h); code != "" { // the feature level has been raised since the node connected
+		c.out.fail(errors.New(reason))
 	}
-	// Only a node that leaves ends a group. The others may have heard of it by mistake.
-	switch ended := table.Pinged(h, p.Leaving, p.Log, p.Condition) && table.Self.Leaving.Load(); {
-	case ended && table.Self.About.Ephemeral:
-		return toJSON(pong{Ended: table.Self.Cluster()}), nil
-	case ended: // the group returns with this node's disk
+	// Only the leaving node that dissolved the cluster announces it. Other nodes may believe it by mistake.
+	switch dissolved := table.Pinged(h, p.Leaving, p.Log, p.NodeStatus) && table.Self.Leaving.Load(); {
+	case dissolved && table.Self.Meta.Ephemeral:
+		return toJSON(pong{Dissolved: table.Self.Cluster()}), nil
+	case dissolved: // the cluster can be restarted from this node's disk
 		return nil, replica.ErrNotLeader
 	}
-	table.Advance(h.NodeID, peer.Life{Instance: h.Life.Instance, Boot: h.Life.Boot, Term: p.Term, LastIndex: p.Committed,
+	table.RecordProgress(h.NodeID, peer.Incarnation{Instance: h.Incarnation.Instance, BootCount: h.Incarnation.BootCount, Term: p.Term, LastIndex: p.Committed,
 		Committed: p.Committed})
-	v, at, leading := table.View(), c.Replica.MajorityContact(), c.Replica.Leading()
+	v, at, leading := table.View(), c.Replica.LastQuorumContact(), c.Replica.Leading()
 	if leading == nil || v == nil || v.Leader != table.Self.ID || at.IsZero() {
 		if c.Replica.IsRaftLeader() {
-			return nil, RefusedError("not ready to lead yet")
+			return nil, RejectedError("not ready to lead yet")
 		}
 		return nil, replica.ErrNotLeader
 	}
-	answer := pong{Applied: c.Replica.Applied(), Followed: time.Since(at)}
+	resp := pong{Applied: c.Replica.Applied(), SinceQuorum: time.Since(at)}
 	if p.View != v.Version {
-		answer.View = v
+		resp.View = v
 	}
 	for _, s := range v.Nodes {
 		r := table.Get(s.ID)
-		if s.ID == table.Self.ID { // so that no copy of this directory can take its place (guard 15)
-			r.Life = table.Self.Identity(c.Replica.Life()).Life
+		if s.ID == table.Self.ID { // lets peers reject a stale copy of the leader's data directory
+			r.Incarnation = table.Self.Identity(c.Replica.Incarnation()).Incarnation
 		}
-		answer.Nodes = append(answer.Nodes, nodeNews{ID: s.ID, Ago: table.Silence(s, true), Connected: r.IsConnected(),
-			Life: r.Life})
+		resp.Nodes = append(resp.Nodes, nodeUpdate{ID: s.ID, SinceContact: table.SinceContact(s, true), Connected: r.IsConnected(),
+			Incarnation: r.Incarnation})
 	}
-	if p.Term > 0 && p.Committed < leading.Member.Committed() { // it has restarted, say
+	if p.Term > 0 && p.Committed < leading.Instance.Committed() { // for example, after a restart
 		c.wg.Go(func() { leading.SendCommit(raft.ServerID(h.NodeID)) })
 	}
-	return toJSON(answer), nil
+	return toJSON(resp), nil
 }
 
-// pingRegularly sends the state of this node to the Raft leader every PingEvery, and evaluates the answers. A
-// member whose state does not change sends it every CalmPingEvery, because each ping wakes up two
-// machines. After a pause of the machine, the next ping shows that the connection is gone, so it is
-// soon due while clients hold something here. If the leader has news, the pause is PingEvery again. If
-// pingDue has a value, there is none.
-func (c *Conn) pingRegularly() {
+// pingLoop sends this node's state to the leader once per PingInterval and processes the responses.
+//
+// A member whose state is unchanged slows down to IdlePingInterval, because every ping wakes up two machines. It does
+// not do so while clients hold resources through this node: after the machine has been paused, it is the next ping
+// that reveals a lost connection. An update from the leader shortens the wait to PingInterval, and pingDue triggers a
+// ping immediately.
+func (c *Conn) pingLoop() {
 	client := c.client
-	news, last := c.news(), ping{}
+	updates, last := c.watchUpdates(), ping{}
 	for {
-		asked, boot, state := time.Now(), client.cfg.Boot(), client.ownState()
-		c.call(framePing, toJSON(state), func(payload []byte, err error) {
+		sentAt, boot, state := time.Now(), client.cfg.Boot(), client.buildPing()
+		c.send(framePing, toJSON(state), func(payload []byte, err error) {
 			if err == nil {
-				client.handlePong(asked, boot, c.leader, payload)
-			} else if errors.Is(err, replica.ErrNotLeader) && client.cfg.Peers.ClearHint(c.leader) {
+				client.handlePong(sentAt, boot, c.leader, payload)
+			} else if errors.Is(err, replica.ErrNotLeader) && client.cfg.Peers.ClearLeaderHint(c.leader) {
 				client.cfg.Peers.LeaderChange.Send()
 			}
 		})
-		pause := PingEvery
-		if state == last && client.cfg.Replica.Member() != nil && !client.cfg.Serving() {
-			pause = CalmPingEvery
+		interval := PingInterval
+		if state == last && client.cfg.Replica.Instance() != nil && !client.cfg.Serving() {
+			interval = IdlePingInterval
 		}
 		last = state
 		select {
-		case <-time.After(pause):
+		case <-time.After(interval):
 		case <-client.pingDue:
-		case <-news:
-			select { // many sidecars connect at once to a new leader
-			case <-time.After(PingEvery - time.Since(asked)):
+		case <-updates:
+			select { // rate limit, since many nodes connect to a new leader simultaneously
+			case <-time.After(PingInterval - time.Since(sentAt)):
 			case <-client.pingDue:
 			case <-c.out.quit:
 				return
 			}
-			news = c.news()
+			updates = c.watchUpdates()
 		case <-c.out.quit:
 			return
 		}
 	}
 }
 
-// news returns a channel that is closed when the Raft leader has a new cluster view, or when another
-// sidecar has connected to it or disconnected.
-func (c *Conn) news() <-chan struct{} {
+// watchUpdates returns a channel that is closed when the leader has a new cluster view, or when another node connects
+// to it or disconnects.
+func (c *Conn) watchUpdates() <-chan struct{} {
 	changed := make(chan struct{})
-	c.call(frameNews, nil, func(_ []byte, err error) {
+	c.send(frameAwaitUpdate, nil, func(_ []byte, err error) {
 		if err == nil {
 			close(changed)
 		}
@@ -154,36 +155,36 @@ func (c *Conn) news() <-chan struct{} {
 	return changed
 }
 
-// handlePong evaluates the Raft leader's answer to a ping that was sent at a time, which boot is by
-// the boot clock.
-func (c *Client) handlePong(asked time.Time, boot time.Duration, leader string, payload []byte) {
+// handlePong processes the leader's response to a ping. sentAt and boot are the time at which the ping was sent, by
+// time.Now and by the boot clock.
+func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string, payload []byte) {
 	table := c.cfg.Peers
 	var p pong
 	if err := json.Unmarshal(payload, &p); err != nil {
 		c.cfg.Log.Warn("the Raft leader's answer to a ping cannot be read; are the releases too far apart?", "err", err)
 		return
 	}
-	if p.Ended != "" {
-		if _, last := c.cfg.Dir.Reach(); last == 0 { // a node with a log of the group cannot turn to another
-			table.End(p.Ended)
+	if p.Dissolved != "" {
+		if _, last := c.cfg.Dir.StoredTermAndIndex(); last == 0 { // a node that has the cluster's log cannot switch to another
+			table.MarkDissolved(p.Dissolved)
 		}
 		return
 	}
-	c.cfg.Replica.Heard(boot-p.Followed, p.Applied)
+	c.cfg.Replica.RecordLeaderProgress(boot-p.SinceQuorum, p.Applied)
 	now := time.Now()
 	var connected []string
-	for _, one := range p.Nodes {
-		table.Seen(one.ID, now.Add(-one.Ago))
-		if one.Connected {
-			connected = append(connected, one.ID)
+	for _, node := range p.Nodes {
+		table.RecordContact(node.ID, now.Add(-node.SinceContact))
+		if node.Connected {
+			connected = append(connected, node.ID)
 		}
-		if one.ID != table.Self.ID {
-			table.Advance(one.ID, one.Life)
+		if node.ID != table.Self.ID {
+			table.RecordProgress(node.ID, node.Incarnation)
 		}
 	}
-	table.Seen(leader, now)
-	table.LeaderAnswered(asked, leader, connected)
+	table.RecordContact(leader, now)
+	table.RecordPong(sentAt, leader, connected)
 	if p.View != nil {
-		table.Learn(p.View)
+		table.UpdateView(p.View)
 	}
 }

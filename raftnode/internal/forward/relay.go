@@ -11,14 +11,14 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 )
 
-// If one link of the network is broken, a sidecar may not reach the Raft leader, although other members
-// do. It then connects to the leader through one of them. The member between only copies bytes, and both ends
-// check each other (peer/relay.go). So everything that holds for a direct connection holds for this one.
+// In a partial network partition, a node may be unable to reach the leader although other members can. It then
+// connects to the leader through one of those members. The relay only copies bytes, and the two endpoints verify each
+// other (see peer/relay.go), so a relayed connection has the same guarantees as a direct one.
 
-// connectThrough connects to the Raft leader through the first member whose way there passes the test. It
-// returns nil if none does.
-func (c *Client) connectThrough(ctx context.Context, leader string) *Conn {
-	ctx, cancel := context.WithTimeout(ctx, 2*c.cfg.Port.Within(hopTimeout))
+// connectViaRelay connects to the leader through the first member whose route passes testRoute. It returns nil if
+// none does.
+func (c *Client) connectViaRelay(ctx context.Context, leader string) *Conn {
+	ctx, cancel := context.WithTimeout(ctx, 2*c.cfg.Port.WithRTT(hopTimeout))
 	defer cancel()
 	var first *Conn
 	var mu sync.Mutex
@@ -30,12 +30,12 @@ func (c *Client) connectThrough(ctx context.Context, leader string) *Conn {
 		}
 		relays++
 		dials.Go(func() {
-			conn, h, err := c.cfg.Port.DialThrough(ctx, peer.KindForward, leader, id)
+			conn, h, err := c.cfg.Port.DialViaRelay(ctx, peer.KindForward, leader, id)
 			if err != nil {
-				c.NoteRefusal(leader, err)
+				c.RecordRejection(leader, err)
 				return
 			}
-			if c.test(ctx, conn) != nil {
+			if c.testRoute(ctx, conn) != nil {
 				return
 			}
 			mu.Lock()
@@ -52,15 +52,16 @@ func (c *Client) connectThrough(ctx context.Context, leader string) *Conn {
 	return first
 }
 
-// test returns an error, and closes a new connection, unless testBytes travel there and back over it. Some
-// paths let only small packets pass: without TLS, dials and pings succeed there, and requests do not.
-func (c *Client) test(ctx context.Context, conn net.Conn) error {
+// testRoute echoes routeTestBytes over a new connection. If that fails, it closes the connection and returns an
+// error. This detects routes that only pass small packets, on which dials without TLS and pings succeed but requests
+// do not.
+func (c *Client) testRoute(ctx context.Context, conn net.Conn) error {
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
-	conn.SetDeadline(time.Now().Add(c.cfg.Port.Within(testTimeout)))
-	_, err := conn.Write(appendFrame(nil, 0, frameEcho, make([]byte, testBytes)))
+	conn.SetDeadline(time.Now().Add(c.cfg.Port.WithRTT(routeTestTimeout)))
+	_, err := conn.Write(appendFrame(nil, 0, frameEcho, make([]byte, routeTestBytes)))
 	if err == nil {
-		_, _, _, err = readFrame(bufio.NewReader(conn)) // nothing else arrives
+		_, _, _, err = readFrame(bufio.NewReader(conn)) // the echo is the only frame that can arrive
 	}
 	if err != nil {
 		conn.Close()
@@ -69,51 +70,51 @@ func (c *Client) test(ctx context.Context, conn net.Conn) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// improve looks for a better way to the Raft leader while a connection is in use: directly, or through
-// another member if the direct way fails the test. It returns the connection to use from now on.
-func (c *Client) improve(ctx context.Context, used *Conn) *Conn {
-	looking, cancel := c.whileLeader(ctx, used.leader)
+// reroute looks for a better route to the leader while current is in use. It prefers the direct route, and tries a
+// relay if the direct route fails its test. It returns the connection to use from now on.
+func (c *Client) reroute(ctx context.Context, current *Conn) *Conn {
+	leaderCtx, cancel := c.leaderContext(ctx, current.leader)
 	defer cancel()
-	direct, h, err := c.dial(looking, used.leader)
+	direct, h, err := c.dial(leaderCtx, current.leader)
 	if err != nil {
-		return used // for example, the leader has not lent another connection yet
+		return current // for example, the leader has not offered another reverse connection yet
 	}
-	c.doubted = ""
-	err = c.test(looking, direct)
+	c.suspect = ""
+	err = c.testRoute(leaderCtx, direct)
 	var better *Conn
 	switch {
-	case err == nil && used.Via == "":
+	case err == nil && current.Via == "":
 		direct.Close()
 	case err == nil:
-		c.missing = ""
+		c.unreachable = ""
 		better = c.newConn(direct, h, "")
-	case used.Via == "":
-		better = c.connectThrough(looking, used.leader)
+	case current.Via == "":
+		better = c.connectViaRelay(leaderCtx, current.leader)
 	}
 	if better == nil {
-		return used
+		return current
 	}
-	c.replaced.Go(func() { // answers may be on their way; requests that take longer are sent again
+	c.draining.Go(func() { // let in-flight responses arrive; slower requests are retried
 		select {
-		case <-time.After(c.cfg.Port.Within(dialTimeout)):
-		case <-used.out.quit:
+		case <-time.After(c.cfg.Port.WithRTT(dialTimeout)):
+		case <-current.out.quit:
 		case <-ctx.Done():
 		}
-		used.end(errUnused)
+		current.closeAndWait(errSuperseded)
 	})
-	return c.use(better)
+	return c.setConn(better)
 }
 
-// Replicates reports whether this node is a member that the log reaches. Raft does not use relays, so the
-// replica of a member stays behind while it reaches the Raft leader only through another one.
-func (c *Client) Replicates() bool {
+// IsReplicating reports whether this node is a member that is receiving the log. Raft traffic is never relayed, so a
+// member's replica falls behind while it can only reach the leader through a relay.
+func (c *Client) IsReplicating() bool {
 	conn, err := c.Conn()
-	return c.cfg.Replica.Member() != nil &&
-		(err != nil || conn.Via == "" && c.cfg.Peers.View().Judge(c.cfg.Peers.Self.ID) == peers.Well)
+	return c.cfg.Replica.Instance() != nil &&
+		(err != nil || conn.Via == "" && c.cfg.Peers.View().HealthOf(c.cfg.Peers.Self.ID) == peers.Healthy)
 }
 
-// Relay connects another sidecar to the Raft leader, if this one is connected to it directly. It
-// returns when the connection has ended.
+// Relay relays another node's connection to the leader, provided that this node is connected to the leader directly.
+// It returns when the relayed connection closes.
 func (c *Client) Relay(conn net.Conn, from peer.Hello) {
 	err := c.cfg.Port.Relay(conn, func(target string) bool {
 		own, err := c.Conn()

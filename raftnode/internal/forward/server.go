@@ -15,12 +15,12 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Server serves other sidecars when this node is the Raft leader. All fields are required. All methods are
-// safe for concurrent use.
+// Server handles requests forwarded by other nodes while this node is the leader. All fields are required. All
+// methods are safe for concurrent use.
 type Server struct {
 	Peers   *peers.Table
 	Replica *replica.Replica
-	// Remove removes a member, and returns when that is done.
+	// Remove removes a member and blocks until it has been removed.
 	Remove func(ctx context.Context, id string) error
 }
 
@@ -29,19 +29,20 @@ type serverConn struct {
 	hello   peer.Hello
 	out     *frameWriter
 	ctx     context.Context
-	calls   atomic.Int64 // number of open calls that have a goroutine
+	pending atomic.Int64 // number of requests running in their own goroutine
 	wg      sync.WaitGroup
-	watches map[uint64]*replica.Watcher // by call number; used only by the goroutine that reads
+	watches map[uint64]*replica.Watcher // by request ID; owned by the readLoop goroutine
 }
 
-// Serve answers one connection until it fails, or until ctx ends.
+// Serve handles the requests on one connection until the connection fails. Canceling ctx cancels the requests in
+// progress.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
 	ctx, cancel := context.WithCancel(ctx)
 	s.Peers.Connected(h)
 	defer s.Peers.Disconnected(h)
 	c := &serverConn{Server: s, hello: h, out: newFrameWriter(conn), ctx: ctx, watches: map[uint64]*replica.Watcher{}}
 	c.wg.Go(c.out.run)
-	c.out.fail(c.read(bufio.NewReaderSize(idleTimeoutConn{conn}, 64<<10)))
+	c.out.fail(c.readLoop(bufio.NewReaderSize(idleTimeoutConn{conn}, 64<<10)))
 	cancel()
 	for _, w := range c.watches {
 		s.Replica.Watchers.Remove(w)
@@ -49,104 +50,103 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
 	c.wg.Wait()
 }
 
-func (c *serverConn) read(in *bufio.Reader) error {
+func (c *serverConn) readLoop(in *bufio.Reader) error {
 	for {
-		call, kind, payload, err := readFrame(in)
+		id, kind, payload, err := readFrame(in)
 		if err != nil {
 			return err
 		}
-		c.dispatch(call, kind, payload)
+		c.dispatch(id, kind, payload)
 	}
 }
 
-func (c *serverConn) dispatch(call uint64, kind byte, payload []byte) {
+func (c *serverConn) dispatch(id uint64, kind byte, payload []byte) {
 	switch kind {
 	case frameCommand:
-		c.command(call, payload)
+		c.handleCommand(id, payload)
 	case frameQuery:
-		c.background(call, func() ([]byte, error) { return c.query(payload) })
+		c.serveAsync(id, func() ([]byte, error) { return c.handleQuery(payload) })
 	case frameWatch:
-		c.watch(call, payload)
+		c.handleWatch(id, payload)
 	case frameUnwatch:
-		if w := c.watches[call]; w != nil {
+		if w := c.watches[id]; w != nil {
 			c.Replica.Watchers.Remove(w)
-			delete(c.watches, call)
+			delete(c.watches, id)
 		}
 	case frameRemove:
-		c.background(call, func() ([]byte, error) { return nil, c.Remove(c.ctx, string(payload)) })
-	case frameNews:
+		c.serveAsync(id, func() ([]byte, error) { return nil, c.Remove(c.ctx, string(payload)) })
+	case frameAwaitUpdate:
 		changed := c.Peers.Changed()
-		c.background(call, func() ([]byte, error) {
+		c.serveAsync(id, func() ([]byte, error) {
 			select {
 			case <-changed:
 				return nil, nil
 			case <-c.ctx.Done():
-				return nil, replica.ErrNotLeader // an answer would make the caller ask again at once
+				return nil, replica.ErrNotLeader // a success would make the caller poll again immediately
 			}
 		})
 	case frameEcho:
-		c.answer(call, payload, nil)
+		c.respond(id, payload, nil)
 	case framePing:
-		answer, err := c.ping(payload)
-		c.answer(call, answer, err)
+		resp, err := c.handlePing(payload)
+		c.respond(id, resp, err)
 	default:
-		c.answer(call, nil, errUnknownRequest)
+		c.respond(id, nil, errUnknownRequest)
 	}
 }
 
-func (c *serverConn) answer(call uint64, payload []byte, err error) {
-	kind := frameAnswer
+func (c *serverConn) respond(id uint64, payload []byte, err error) {
+	kind := frameOK
 	if err != nil {
 		kind, payload = errorFrame(err)
 	}
-	c.out.send(call, kind, payload)
+	c.out.send(id, kind, payload)
 }
 
-// background answers a call in a goroutine, because the answer takes a while.
-func (c *serverConn) background(call uint64, serve func() ([]byte, error)) {
-	if c.calls.Load() > maxCalls {
-		c.answer(call, nil, replica.ErrQueueFull)
+// serveAsync handles a slow request in its own goroutine.
+func (c *serverConn) serveAsync(id uint64, serve func() ([]byte, error)) {
+	if c.pending.Load() > maxPendingRequests {
+		c.respond(id, nil, replica.ErrQueueFull)
 		return
 	}
-	c.calls.Add(1)
+	c.pending.Add(1)
 	c.wg.Go(func() {
-		defer c.calls.Add(-1)
+		defer c.pending.Add(-1)
 		payload, err := serve()
-		c.answer(call, payload, err)
+		c.respond(id, payload, err)
 	})
 }
 
-// command adds a command to the next batch. It decodes the command first, because all nodes must be
-// able to decode the log. Only the Raft leader itself proposes a bootstrap, which has no session.
-func (c *serverConn) command(call uint64, payload []byte) {
+// handleCommand queues a command for the next batch. It decodes the command first, because every node must be able to
+// decode the log. It rejects an OpConfigure command without a session, which only the leader itself may propose.
+func (c *serverConn) handleCommand(id uint64, payload []byte) {
 	var cmd lease.Command
 	if lease.Decode(payload, &cmd) != nil || cmd.Op == lease.OpConfigure && cmd.Session == 0 {
-		c.answer(call, nil, errUnknownRequest)
+		c.respond(id, nil, errUnknownRequest)
 		return
 	}
 	p := &replica.Proposal{Command: payload, Done: func(res lease.Result, err error) {
-		c.answer(call, lease.Append(nil, &res), err)
+		c.respond(id, lease.Append(nil, &res), err)
 	}}
-	push := func(l *replica.Leadership) {
+	push := func(l *replica.LeaderTerm) {
 		err := replica.ErrNotLeader
 		if l != nil {
-			err = l.Push(p, replica.RankOf(&cmd))
+			err = l.Push(p, replica.QueueOptionsFor(&cmd))
 		}
 		if err != nil {
-			c.answer(call, nil, err)
+			c.respond(id, nil, err)
 		}
 	}
 	if l := c.Replica.Leading(); l != nil {
 		push(l)
 		return
 	}
-	c.wg.Go(func() { push(c.leadership()) })
+	c.wg.Go(func() { push(c.awaitLeaderTerm()) })
 }
 
-// leadership returns the leadership of this node; nil if it does not lead. If the node has just
-// been elected, leadership waits until it is ready to serve: a refusal would cost the caller a
-// pause before its next try.
-func (c *serverConn) leadership() *replica.Leadership {
+// awaitLeaderTerm returns this node's current term as leader, or nil if it is not the leader. If the node has just
+// been elected, it briefly waits for it to become ready, because a rejection would cost the caller a retry backoff.
+func (c *serverConn) awaitLeaderTerm() *replica.LeaderTerm {
 	ctx, cancel := context.WithTimeout(c.ctx, prepareTimeout)
 	defer cancel()
 	for {
@@ -161,40 +161,40 @@ func (c *serverConn) leadership() *replica.Leadership {
 	}
 }
 
-func (c *serverConn) query(payload []byte) ([]byte, error) {
+func (c *serverConn) handleQuery(payload []byte) ([]byte, error) {
 	var q lease.Query
 	if lease.Decode(payload, &q) != nil {
 		return nil, errUnknownRequest
 	}
-	l := c.leadership()
+	l := c.awaitLeaderTerm()
 	if l == nil {
 		return nil, replica.ErrNotLeader
 	}
-	a, err := l.Answer(c.ctx, q)
+	a, err := l.Query(c.ctx, q)
 	return lease.Append(nil, &a), err
 }
 
-// watch registers before it reads the state, so that it misses no change in between. The caller may
-// then get two answers, and ignores the second one. The watch lasts until frameUnwatch.
-func (c *serverConn) watch(call uint64, payload []byte) {
+// handleWatch registers the watch before reading the state, so that no change in between is missed. The caller may
+// therefore get two responses, and ignores the second. The watch stays registered until frameUnwatch arrives.
+func (c *serverConn) handleWatch(id uint64, payload []byte) {
 	var w replica.Watch
 	if json.Unmarshal(payload, &w) != nil || w.Space != lease.Locks && w.Space != lease.Elections {
-		c.answer(call, nil, errUnknownRequest)
+		c.respond(id, nil, errUnknownRequest)
 		return
 	}
-	notify := func() { c.answer(call, nil, nil) }
-	c.watches[call] = c.Replica.Watchers.Add(w, notify)
-	if c.Replica.Leading() == nil || c.Replica.Outdated(w) {
+	notify := func() { c.respond(id, nil, nil) }
+	c.watches[id] = c.Replica.Watchers.Add(w, notify)
+	if c.Replica.Leading() == nil || c.Replica.IsOutdated(w) {
 		notify()
 	}
 }
 
-// Admit refuses a node whose release does not know the features of the group, a node that uses the name of
-// another live node, and further nodes in a group of MaxSidecars. Only the Raft leader checks the last two.
+// Admit rejects a node whose release does not support the cluster's feature level, a node that uses the name of
+// another live node, and any new node once MaxNodes are connected. Only the leader performs the last two checks.
 func (s *Server) Admit(h peer.Hello) (peer.Code, string) {
 	table := s.Peers
 	view := table.View()
-	if level := s.Replica.Level(); lease.Level(h.About.Level) < level {
+	if level := s.Replica.Level(); lease.Level(h.Meta.FeatureLevel) < level {
 		return peer.CodeVersion, "the group uses features of sidelock " + level.Release() +
 			", which this sidecar does not know: upgrade it"
 	}
@@ -202,20 +202,20 @@ func (s *Server) Admit(h peer.Hello) (peer.Code, string) {
 		return "", ""
 	}
 	for _, other := range view.Nodes {
-		if other.Name == h.Name && other.ID != h.NodeID && !table.IsSilent(table.Silence(other, true)) {
+		if other.Name == h.Name && other.ID != h.NodeID && !table.IsUnreachable(table.SinceContact(other, true)) {
 			return peer.CodeNameInUse, "the name " + h.Name + " is in use by node " + other.ID + " at " + other.Address +
 				", which is alive: give each sidecar its own --node; if that one is gone, this one is taken in a moment"
 		}
 	}
 	if isFull(table, view, h.NodeID) {
-		return peer.CodeGroupFull, fmt.Sprintf("the group has its limit of %d sidecars: stop some, let applications share one, "+
-			"or start another group", MaxSidecars)
+		return peer.CodeClusterFull, fmt.Sprintf("the group has its limit of %d sidecars: stop some, let applications share one, "+
+			"or start another group", MaxNodes)
 	}
 	return "", ""
 }
 
-// isFull reports whether the group has no room for a node that is not connected. Sidecars in the view
-// always have room: they are members, or were connected to the last Raft leader and keep locks.
+// isFull reports whether the cluster has no capacity for a node that is not connected yet. Nodes in the view are
+// always admitted, because they are members, or were connected to the previous leader and may hold locks.
 func isFull(table *peers.Table, view *peers.View, id string) bool {
-	return table.CountConnected() >= MaxSidecars && view.Get(id).ID == ""
+	return table.CountConnected() >= MaxNodes && view.Get(id).ID == ""
 }

@@ -20,28 +20,28 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// testServer serves one end of a connection, and returns the other end. The node has no part in Raft.
-// done is closed when the server has ended the connection.
-func testServer(t *testing.T) (near net.Conn, done <-chan struct{}) {
+// startTestServer serves one end of a pipe on a node that is not running raft, and returns the other end. done is
+// closed when the server has closed the connection.
+func startTestServer(t *testing.T) (local net.Conn, done <-chan struct{}) {
 	t.Helper()
-	table := peers.NewTable(&peers.Self{ClusterName: func() string { return "" }, ID: "me", Name: "n1"}, peer.NewBook(nil), time.Second)
+	table := peers.NewTable(&peers.Self{ClusterName: func() string { return "" }, ID: "me", Name: "n1"}, peer.NewRegistry(nil), time.Second)
 	s := &Server{Peers: table,
 		Replica: replica.New(replica.Config{Clock: replica.SystemClock{}, Log: slog.New(slog.DiscardHandler)})}
-	near, far := net.Pipe()
-	t.Cleanup(func() { near.Close() })
-	ended := make(chan struct{})
+	local, remote := net.Pipe()
+	t.Cleanup(func() { local.Close() })
+	served := make(chan struct{})
 	go func() {
-		defer close(ended)
-		s.Serve(context.Background(), far, peer.Hello{Identity: peer.Identity{NodeID: "somebody"}})
+		defer close(served)
+		s.Serve(context.Background(), remote, peer.Hello{Identity: peer.Identity{NodeID: "somebody"}})
 	}()
-	return near, ended
+	return local, served
 }
 
-func TestServer_Garbage_IsRefused(t *testing.T) {
-	near, done := testServer(t)
-	c := &Conn{out: newFrameWriter(near), calls: map[uint64]func([]byte, error){}}
+func TestServer_MalformedRequest_IsRejected(t *testing.T) {
+	local, done := startTestServer(t)
+	c := &Conn{out: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
 	c.wg.Go(c.out.run)
-	c.wg.Go(c.read)
+	c.wg.Go(c.readLoop)
 	good := lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "l", Lease: "3q2-7wEjRWeJqrvM3e7_AA"}
 	encoded := lease.Append(nil, &good)
 	for what, sent := range map[string]struct {
@@ -59,7 +59,7 @@ func TestServer_Garbage_IsRefused(t *testing.T) {
 		"a ping of garbage":     {framePing, []byte{0xff}, errUnknownRequest},
 		"an unknown kind":       {77, nil, errUnknownRequest},
 		"a command":             {frameCommand, encoded, replica.ErrNotLeader},
-		"a query":               {frameQuery, lease.Append(nil, &lease.Query{Kind: lease.QueryVia}), replica.ErrNotLeader},
+		"a query":               {frameQuery, lease.Append(nil, &lease.Query{Kind: lease.QueryClaimsVia}), replica.ErrNotLeader},
 	} {
 		if _, err := c.roundTrip(t.Context(), sent.kind, sent.payload); err != sent.want {
 			t.Errorf("%s: answered with %v, want %v", what, err, sent.want)
@@ -70,12 +70,12 @@ func TestServer_Garbage_IsRefused(t *testing.T) {
 	<-done
 }
 
-// A busy connection may never pause between two frames. Only an idle one is closed.
+// A busy connection may never be idle exactly between two frames. It must stay open, while an idle one is closed.
 func TestServer_IdleConnection_IsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		near, done := testServer(t)
-		go func() { // answers are not tested here
-			for in := bufio.NewReader(near); ; {
+		local, done := startTestServer(t)
+		go func() { // discard the responses
+			for in := bufio.NewReader(local); ; {
 				if _, _, _, err := readFrame(in); err != nil {
 					return
 				}
@@ -84,9 +84,9 @@ func TestServer_IdleConnection_IsClosed(t *testing.T) {
 		frame := binary.BigEndian.AppendUint32(nil, 9) // the size of what follows
 		frame = append(binary.BigEndian.AppendUint64(frame, 7), frameUnwatch)
 		next := frame[:5]
-		for begun := time.Now(); time.Since(begun) < 3*idleTimeout; time.Sleep(idleTimeout / 4) {
-			if _, err := near.Write(next); err != nil {
-				t.Fatalf("closed after %v: %v", time.Since(begun), err)
+		for start := time.Now(); time.Since(start) < 3*idleTimeout; time.Sleep(idleTimeout / 4) {
+			if _, err := local.Write(next); err != nil {
+				t.Fatalf("closed after %v: %v", time.Since(start), err)
 			}
 			next = append(append([]byte{}, frame[5:]...), frame[:5]...)
 		}
@@ -100,56 +100,56 @@ func TestServer_IdleConnection_IsClosed(t *testing.T) {
 
 func TestHandlePong_MalformedPong_IsIgnored(t *testing.T) {
 	self := &peers.Self{ID: "me"}
-	self.BelongTo("c", nil)
-	table := peers.NewTable(self, peer.NewBook(nil), time.Second)
+	self.SetCluster("c", nil)
+	table := peers.NewTable(self, peer.NewRegistry(nil), time.Second)
 	view := &peers.View{Cluster: "c", Term: 1}
 	view.Seal()
-	table.Learn(view)
+	table.UpdateView(view)
 	c := NewClient(Config{Peers: table, Log: slog.New(slog.DiscardHandler)})
 	for _, pong := range []string{"", "{", `{"nodes":{}}`, `{"view":{"nodes":1}}`} {
 		c.handlePong(time.Now(), 0, "stranger", []byte(pong))
 	}
-	if table.View() != view || !table.Get("stranger").Contact.IsZero() {
+	if table.View() != view || !table.Get("stranger").LastContact.IsZero() {
 		t.Error("a malformed answer to a ping changed what the node knows")
 	}
 }
 
-// If the versions differed, the Raft leader would send the whole view with each answer.
-func TestHandlePong_ViewHasNewField_VersionIsTheLeaders(t *testing.T) {
+// If the versions differed, the leader would send the whole view in every response.
+func TestHandlePong_UnknownViewField_KeepsLeadersVersion(t *testing.T) {
 	self := &peers.Self{ID: "me"}
-	self.BelongTo("c", nil)
-	c := NewClient(Config{Peers: peers.NewTable(self, peer.NewBook(nil), time.Second),
+	self.SetCluster("c", nil)
+	c := NewClient(Config{Peers: peers.NewTable(self, peer.NewRegistry(nil), time.Second),
 		Replica: replica.New(replica.Config{Clock: replica.SystemClock{}, Log: slog.New(slog.DiscardHandler)})})
 	c.handlePong(time.Now(), 0, "leader", []byte(`{"new":1,"view":{"cluster":"c","term":1,"new":1,"version":7}}`))
-	if got := c.ownState().View; got != 7 {
+	if got := c.buildPing().View; got != 7 {
 		t.Errorf("the next ping names the view %d, want 7", got)
 	}
 }
 
-// unobserved is the node of a replica that restores a snapshot.
-type unobserved struct {
+// nopObserver is an Observer and Feed that supports just enough to restore a snapshot.
+type nopObserver struct {
 	replica.Observer
 	replica.Feed
 }
 
-func (unobserved) Restored(*lease.State, time.Duration) {}
-func (unobserved) Restart(uint64)                       {}
+func (nopObserver) OnRestore(*lease.State, time.Duration) {}
+func (nopObserver) Restart(uint64)                        {}
 
-// The sidecar can have connected before the level was raised, or before the new Raft leader was ready.
+// The node may have connected before the level was raised, or before the new leader was ready.
 func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
-	s, h := &Server{Peers: peers.NewTable(&peers.Self{}, peer.NewBook(nil), time.Second),
+	s, h := &Server{Peers: peers.NewTable(&peers.Self{}, peer.NewRegistry(nil), time.Second),
 		Replica: replica.New(replica.Config{Clock: replica.SystemClock{}, Log: slog.New(slog.DiscardHandler),
-			Observer: unobserved{}, Feed: unobserved{}})}, peer.Hello{Identity: peer.Identity{NodeID: "old"}}
-	near, far := net.Pipe()
-	ended := make(chan struct{})
+			Observer: nopObserver{}, Feed: nopObserver{}})}, peer.Hello{Identity: peer.Identity{NodeID: "old"}}
+	local, remote := net.Pipe()
+	served := make(chan struct{})
 	go func() {
-		defer close(ended)
-		s.Serve(t.Context(), far, h)
+		defer close(served)
+		s.Serve(t.Context(), remote, h)
 	}()
-	c := &Conn{out: newFrameWriter(near), calls: map[uint64]func([]byte, error){}}
+	c := &Conn{out: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
 	c.wg.Go(c.out.run)
-	c.wg.Go(c.read)
-	defer c.end(replica.ErrClosing)
+	c.wg.Go(c.readLoop)
+	defer c.closeAndWait(replica.ErrClosing)
 	if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); err != replica.ErrNotLeader {
 		t.Fatalf("a ping before: %v", err)
 	}
@@ -161,25 +161,25 @@ func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
 	if err := s.Replica.Restore(io.NopCloser(&snapshot)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); !errors.Is(err, errCut) {
+	if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); !errors.Is(err, errConnLost) {
 		t.Fatalf("a ping afterwards: %v", err)
 	}
-	<-ended
+	<-served
 	if code, _ := s.Admit(h); code != peer.CodeVersion {
 		t.Errorf("when it connects again: %q", code)
 	}
 }
 
-// Above the limit, sidecars would use up the sessions and the connections of those that work.
-func TestAdmit_GroupFull_OnlyKnownSidecars(t *testing.T) {
-	table := peers.NewTable(&peers.Self{ClusterName: func() string { return "" }, ID: "me", Name: "n1"}, peer.NewBook(nil),
+// Beyond the limit, new nodes would use up the sessions and connections that the existing nodes need.
+func TestAdmit_ClusterFull_AdmitsOnlyKnownNodes(t *testing.T) {
+	table := peers.NewTable(&peers.Self{ClusterName: func() string { return "" }, ID: "me", Name: "n1"}, peer.NewRegistry(nil),
 		time.Second)
-	view := &peers.View{Nodes: []peers.Sidecar{{ID: "known", Role: peers.Agent}}}
-	for i := range MaxSidecars {
+	view := &peers.View{Nodes: []peers.Node{{ID: "known", Role: peers.Proxy}}}
+	for i := range MaxNodes {
 		if isFull(table, view, "new") {
 			t.Fatalf("the group is full with %d sidecars", i)
 		}
-		table.Book.Connected(peer.Hello{Identity: peer.Identity{NodeID: fmt.Sprint("node-", i)}})
+		table.Registry.RecordConnect(peer.Hello{Identity: peer.Identity{NodeID: fmt.Sprint("node-", i)}})
 	}
 	if !isFull(table, view, "new") || isFull(table, view, "known") {
 		t.Errorf("refused: a new one %v, a known one %v", isFull(table, view, "new"), isFull(table, view, "known"))

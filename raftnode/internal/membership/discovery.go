@@ -18,81 +18,80 @@ import (
 )
 
 const (
-	SearchEvery  = 5 * time.Second // while a Raft leader is known; see also lookEvery
-	lookEvery    = bootstrap.DefaultStableFor / 2
-	searchAgain  = 100 * time.Millisecond // while no Raft leader is known
-	findWithin   = 250 * time.Millisecond // for a new answer of DNS
-	probesAtOnce = 16                     // addresses that are probed at the same time
-	newFor       = time.Minute            // in its group: a sidecar looks every lookEvery
-	maxMet       = 64                     // groups that are remembered
-	rivalFor     = 3 * SearchEvery        // after the last sign of it, another group is reported
+	SearchInterval           = 5 * time.Second // while a leader is known; see also fastSearchInterval
+	fastSearchInterval       = bootstrap.DefaultStabilityWindow / 2
+	leaderlessSearchInterval = 100 * time.Millisecond // while no leader is known
+	lookupTimeout            = 250 * time.Millisecond // wait for a fresh DNS response
+	maxConcurrentProbes      = 16                     // addresses probed in parallel
+	newNodePeriod            = time.Minute            // how long after joining a node uses fastSearchInterval
+	maxSightings             = 64                     // foreign clusters remembered
+	conflictTTL              = 3 * SearchInterval     // how long a conflicting cluster is reported after it was last seen
 )
 
-// discovery looks for the other sidecars: every SearchEvery, after a failed dial, and every searchAgain
-// while no Raft leader is known. It finds members that have moved, the Raft leader, and other groups.
-// Members, and all sidecars that are new in the group, also look every lookEvery for new nodes, which
-// then join instead of founding a second group (see package bootstrap).
+// discovery probes other nodes to find the leader, members whose address has changed, and foreign clusters. It
+// searches once per SearchInterval, after a failed dial, and once per leaderlessSearchInterval while no leader is
+// known. Members and recently joined nodes search once per fastSearchInterval, so that new nodes learn of the cluster
+// and join it instead of bootstrapping a second one (see package bootstrap).
 //
-// The fields belong to the goroutine of run, except lost and callers.
+// All fields except dialFailed and inboundProbes are owned by the run goroutine.
 type discovery struct {
-	*Group
-	lost      replica.Notifier // a peer could not be reached
-	joined    time.Time        // when this node found itself in the group, or started in it
-	lastLed   time.Time        // when this node last had a Raft leader
-	lastHeard time.Time        // when a member of this cluster last answered, or there was a Raft leader
+	*Manager
+	dialFailed   replica.Notifier // signaled when a peer is unreachable
+	joinedAt     time.Time        // when this node joined the cluster, or started as part of it
+	lastLeaderAt time.Time        // when this node last had a leader
+	lastContact  time.Time        // when a member last responded, or a leader was known
 
-	taken     map[string]time.Time    // when an address last led to a node of a cluster: not probed for SearchEvery
-	met       map[string]acquaintance // other groups by cluster ID, and runs of this one by their ID
-	callers   chan peer.Hello         // who has probed this node since the last search
-	rival     peer.Rival              // another group that was met
-	rivalAt   time.Time               // at this time
-	lastFault string                  // the last error that was logged
-	reported  []string                // addresses of members, by the answers to the last search
+	probedAt      map[string]time.Time    // addresses known to belong to a cluster; skipped for SearchInterval
+	sightings     map[string]sighting     // foreign clusters by cluster ID, and epochs of this one by epoch ID
+	inboundProbes chan peer.Hello         // nodes that have probed this one since the last search
+	conflict      peer.ConflictingCluster // a conflicting cluster, if one was seen
+	conflictAt    time.Time               // when it was last seen
+	lastLookupErr string                  // the last lookup error that was logged
+	reportedAddrs []string                // member addresses from the responses to the last search
 }
 
 func (d *discovery) run(ctx context.Context) {
-	d.joined, d.lastHeard = time.Now(), time.Now()
+	d.joinedAt, d.lastContact = time.Now(), time.Now()
 	for {
-		leaderless := d.Links.IsLeaderless()
+		leaderless := d.Forwarder.IsLeaderless()
 		d.search(ctx, leaderless)
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(searchAgain):
+		case <-time.After(leaderlessSearchInterval):
 		}
 		if leaderless {
 			continue
 		}
-		pause := SearchEvery
-		if d.Replica.Member() != nil || time.Since(d.joined) < newFor {
-			pause = lookEvery
+		delay := SearchInterval
+		if d.Replica.Instance() != nil || time.Since(d.joinedAt) < newNodePeriod {
+			delay = fastSearchInterval
 		}
-		wait, cancel := context.WithTimeout(ctx, pause)
-		d.await(wait, false, d.lost)
+		wait, cancel := context.WithTimeout(ctx, delay)
+		d.awaitLeaderChange(wait, false, d.dialFailed)
 		if wait.Err() == nil { // a peer may have moved
-			clear(d.taken)
+			clear(d.probedAt)
 		}
 		cancel()
-		d.lastLed, d.lastHeard = time.Now(), time.Now()
-		if d.Replica.Member() != nil { // it hears of the next one from raft: probes would delay the election
+		d.lastLeaderAt, d.lastContact = time.Now(), time.Now()
+		if d.Replica.Instance() != nil { // raft will report the next leader, and probes would delay the election
 			election, cancel := context.WithTimeout(ctx, d.Timing.Heartbeat)
-			d.await(election, true, nil)
+			d.awaitLeaderChange(election, true, nil)
 			cancel()
 		}
 	}
 }
 
-// await returns when ctx ends, when wake has a value, or when this node finds or loses a Raft
-// leader.
-func (d *discovery) await(ctx context.Context, leaderless bool, wake <-chan struct{}) {
+// awaitLeaderChange blocks until ctx is done, wake is signaled, or this node finds or loses a leader.
+func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake <-chan struct{}) {
 	for {
 		changed := d.Peers.LeaderChange.Wait()
-		pause := d.Links.LeaderLasts()
-		if (pause <= 0) != leaderless {
+		delay := d.Forwarder.LeaderTTL()
+		if (delay <= 0) != leaderless {
 			return
 		}
 		if leaderless {
-			pause = forward.PingEvery // nothing reports that a silent leader answers again
+			delay = forward.PingInterval // poll: there is no notification when an unreachable leader responds again
 		}
 		select {
 		case <-ctx.Done():
@@ -100,147 +99,148 @@ func (d *discovery) await(ctx context.Context, leaderless bool, wake <-chan stru
 		case <-wake:
 			return
 		case <-changed:
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
 
-// search probes the known addresses and evaluates the answers. leaderless means that no Raft leader
-// is known.
+// search probes the known addresses and processes the responses. leaderless means that no leader is known.
 func (d *discovery) search(ctx context.Context, leaderless bool) {
-	mine := d.Self.Cluster()
-	if mine == "" || d.Peers.HasEnded() {
-		d.joined, d.lastHeard = time.Now(), time.Now()
-		return // no group has taken this node in, so it looks for another (bootstrap.Founder)
+	clusterID := d.Self.Cluster()
+	if clusterID == "" || d.Peers.IsDissolved() {
+		d.joinedAt, d.lastContact = time.Now(), time.Now()
+		return // this node has no cluster, so the bootstrapper is searching instead
 	}
-	var strangers []string
-	for range len(d.callers) {
-		if h := <-d.callers; h.ClusterID == mine { // perhaps of a copy, which this node does not find
-			d.meet(ctx, other{Hello: h}, splitbrain.Facts{})
+	var foreignAddrs []string
+	for range len(d.inboundProbes) {
+		if h := <-d.inboundProbes; h.ClusterID == clusterID { // may belong to a clone that this node's own probes cannot find
+			d.handleForeignCluster(ctx, foreignCluster{Hello: h}, splitbrain.Observations{})
 		} else if h.ClusterID != "" {
-			strangers = append(strangers, h.Address)
+			foreignAddrs = append(foreignAddrs, h.Address)
 		}
 	}
-	addresses := d.addresses(ctx, leaderless, strangers)
-	probing, cancel := context.WithTimeout(ctx, d.Port.Within(probe.Timeout))
+	addresses := d.addresses(ctx, leaderless, foreignAddrs)
+	probing, cancel := context.WithTimeout(ctx, d.Port.WithRTT(probe.Timeout))
 	defer cancel()
 	go func() {
-		d.await(probing, leaderless, nil)
+		d.awaitLeaderChange(probing, leaderless, nil)
 		cancel()
 	}()
-	asked, others := time.Now(), map[string]other{}
-	term := uint64(0) // of the latest Raft leader that was reported
-	d.reported = nil
-	for a := range d.ask(probing, addresses) {
-		if a.Err != nil || a.Hello.ClusterID == "" || mine != d.Self.Cluster() { // it may have turned to another group
+	probedAt, foreign := time.Now(), map[string]foreignCluster{}
+	term := uint64(0) // term of the newest leader reported so far
+	d.reportedAddrs = nil
+	for a := range d.probeAll(probing, addresses) {
+		if a.Err != nil || a.Hello.ClusterID == "" || clusterID != d.Self.Cluster() { // this node may have switched clusters
 			continue
 		}
-		d.taken[a.Addr] = asked
-		if a.Hello.ClusterID != mine {
-			others[a.Hello.ClusterID] = others[a.Hello.ClusterID].with(a, d.Self.ID)
-		} else if d.meet(ctx, other{Hello: a.Hello}, splitbrain.Facts{}) == splitbrain.Same {
-			d.learn(a)
+		d.probedAt[a.Addr] = probedAt
+		if a.Hello.ClusterID != clusterID {
+			foreign[a.Hello.ClusterID] = foreign[a.Hello.ClusterID].merge(a, d.Self.ID)
+		} else if d.handleForeignCluster(ctx, foreignCluster{Hello: a.Hello}, splitbrain.Observations{}) == splitbrain.Same {
+			d.recordProbe(a)
 			if leaderless { // do not wait for unreachable addresses: the leader may change meanwhile
-				d.Peers.Probed(a.Hello.NodeID, asked)
+				d.Peers.RecordProbe(a.Hello.NodeID, probedAt)
 				if l := a.Report.Leader; l != nil && l.Term > term {
 					term = l.Term
-					if l.ID != d.Self.ID && d.Peers.SetHint(l) {
+					if l.ID != d.Self.ID && d.Peers.SetLeaderHint(l) {
 						d.Peers.LeaderChange.Send()
 					}
 				}
-				time.AfterFunc(d.Links.LeaderTimeout(), cancel)
+				time.AfterFunc(d.Forwarder.LeaderTimeout(), cancel)
 			}
 		}
 	}
-	rival := "" // runs in the place of this group, which has no Raft leader: `sidelock recover` reads that
-	for _, o := range others {
-		if leaderless && o.led {
-			rival = o.ClusterID
+	conflictID := "" // a cluster that has a leader while ours has none; read by `sidelock recover`
+	for _, o := range foreign {
+		if leaderless && o.hasLeader {
+			conflictID = o.ClusterID
 		}
-		d.noteRival(o, d.meet(ctx, o, d.facts(o, len(others) == 1)))
+		d.recordConflict(o, d.handleForeignCluster(ctx, o, d.facts(o, len(foreign) == 1)))
 	}
-	if time.Since(d.rivalAt) > rivalFor {
-		d.rival = peer.Rival{}
+	if time.Since(d.conflictAt) > conflictTTL {
+		d.conflict = peer.ConflictingCluster{}
 	}
-	d.Self.Change(func(c *peer.Condition) { c.Rival = d.rival })
-	if rival != "" || !leaderless {
-		_ = d.Dir.Update(func(m *store.Membership) { m.OtherGroup = rival }) // a failure stops the node
+	d.Self.UpdateStatus(func(c *peer.NodeStatus) { c.Conflict = d.conflict })
+	if conflictID != "" || !leaderless {
+		_ = d.Dir.UpdateMembership(func(m *store.Membership) { m.OtherCluster = conflictID }) // a failure stops the node
 	}
-	d.meet(ctx, other{}, d.facts(other{}, false))
+	d.handleForeignCluster(ctx, foreignCluster{}, d.facts(foreignCluster{}, false))
 }
 
-// addresses returns where to look for sidecars, strangers among them. While there is a Raft leader, it omits the
-// sidecars that the leader hears, because each probe costs a TLS handshake.
-func (d *discovery) addresses(ctx context.Context, leaderless bool, strangers []string) []string {
-	all, faults := d.find(ctx)
-	all = append(all, strangers...)
-	if err := errors.Join(faults...); err != nil && err.Error() != d.lastFault && ctx.Err() == nil {
-		d.lastFault = err.Error()
+// addresses returns the addresses to probe, including foreignAddrs. While there is a leader, it omits the nodes that
+// are in contact with the leader, because each probe costs a TLS handshake.
+func (d *discovery) addresses(ctx context.Context, leaderless bool, foreignAddrs []string) []string {
+	addrs, errs := d.lookupJoinAddrs(ctx)
+	addrs = append(addrs, foreignAddrs...)
+	if err := errors.Join(errs...); err != nil && err.Error() != d.lastLookupErr && ctx.Err() == nil {
+		d.lastLookupErr = err.Error()
 		d.Log.Warn("not all of --join can be looked up; going on with what is known", "err", err)
 	}
 	members := d.Peers.MemberAddresses()
 	if len(members) == 0 {
-		members = d.Peers.Addresses() // of the group that this one has replaced by a recovery
+		members = d.Peers.Addresses() // fall back to the nodes of the cluster that this one was recovered from
 	}
-	all = append(all, members...)
-	maps.DeleteFunc(d.taken, func(_ string, at time.Time) bool { return time.Since(at) >= SearchEvery })
+	addrs = append(addrs, members...)
+	maps.DeleteFunc(d.probedAt, func(_ string, at time.Time) bool { return time.Since(at) >= SearchInterval })
 	if leaderless {
-		return append(all, d.reported...)
+		return append(addrs, d.reportedAddrs...)
 	}
-	return slices.DeleteFunc(all, func(a string) bool { return !d.taken[a].IsZero() || d.Peers.IsHeardAt(a) })
+	return slices.DeleteFunc(addrs, func(a string) bool { return !d.probedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a) })
 }
 
-// learn evaluates the answer of a node of this cluster.
-func (d *discovery) learn(a probe.Answer) {
+// recordProbe processes a probe response from a node of this cluster.
+func (d *discovery) recordProbe(a probe.Result) {
 	if v := d.Peers.View(); a.Report.Leader != nil || v != nil && v.HasMember(a.Hello.NodeID) ||
-		v == nil && a.Hello.Life.LastIndex > 0 {
-		d.lastHeard = time.Now()
+		v == nil && a.Hello.Incarnation.LastIndex > 0 {
+		d.lastContact = time.Now()
 	}
 	for _, member := range a.Report.Members {
-		d.reported = append(d.reported, member.Address)
+		d.reportedAddrs = append(d.reportedAddrs, member.Address)
 	}
-	if said := a.Report.Health.Says; said != "" {
-		d.Peers.Told(a.Hello.Name, said)
+	if message := a.Report.Health.Message; message != "" {
+		d.Peers.SetRemoteHealth(a.Hello.Name, message)
 	}
 }
 
-// Unreachable starts a search soon, because a peer could not be dialed. If the peer refuses this node for
-// good, Unreachable stops the node. If the peer refuses it as a copy, or for its cluster name, and no Raft
-// leader is known, Unreachable reports that: the leader can be the original itself. If one is known, its
-// own answer counts. Other peers also refuse, for up to 3 s, a node that was restarted after a power cut.
-func (g *Group) Unreachable(id string, err error) {
-	if g.refusedForGood(err) {
+// Unreachable handles a failure to dial a peer by scheduling a search. If the peer has permanently rejected this
+// node, Unreachable stops the node instead.
+//
+// If the peer rejects this node as a duplicate or because of its cluster name, and no leader is known, Unreachable
+// records the rejection, because the leader may be the very node that this one duplicates. If a leader is known, only
+// its response counts: other peers also reject a node for up to 3 seconds after it restarts from a power failure.
+func (g *Manager) Unreachable(id string, err error) {
+	if g.stopIfRolledBack(err) {
 		return
 	}
-	refused, ok := errors.AsType[*peer.HelloError](err)
-	told := ok && (refused.Code == peer.CodeTwin && !refused.Ours ||
-		refused.Code == peer.CodeClusterName && refused.Peer.NodeID == id)
-	if told && g.Links.Leader() == "" && g.Links.Refusal() == "" {
-		g.Links.NoteRefusal(id, err)
+	helloErr, ok := errors.AsType[*peer.HelloError](err)
+	reportable := ok && (helloErr.Code == peer.CodeDuplicateNode && !helloErr.RejectedLocally ||
+		helloErr.Code == peer.CodeClusterName && helloErr.Peer.NodeID == id)
+	if reportable && g.Forwarder.Leader() == "" && g.Forwarder.RejectionReason() == "" {
+		g.Forwarder.RecordRejection(id, err)
 	}
-	g.discovery.lost.Notify()
+	g.discovery.dialFailed.Notify()
 }
 
-// serve answers the probe of another sidecar. If the group has ended, it does not: new nodes must not
-// ask this group to take them in.
-func (d *discovery) serve(conn net.Conn, h peer.Hello) {
+// serveProbe responds to another node's probe. It does not respond once the cluster has been dissolved, so that new
+// nodes do not try to join it.
+func (d *discovery) serveProbe(conn net.Conn, h peer.Hello) {
 	select {
-	case d.callers <- h:
+	case d.inboundProbes <- h:
 	default:
 	}
-	if d.Peers.HasEnded() {
+	if d.Peers.IsDissolved() {
 		return
 	}
-	probe.Serve(d.Port, conn, func(theirs bootstrap.Status) probe.Report { return d.report(d.founder.Answer(theirs)) })
+	probe.Serve(d.Port, conn, func(remote bootstrap.Status) probe.Report { return d.buildReport(d.bootstrapper.HandleProbe(remote)) })
 }
 
-// report completes this node's answer to a probe.
-func (d *discovery) report(mine bootstrap.Status) probe.Report {
-	r := probe.Report{Status: mine}
+// buildReport returns this node's response to a probe.
+func (d *discovery) buildReport(status bootstrap.Status) probe.Report {
+	r := probe.Report{Status: status}
 	if d.Self.Joined.Load() {
 		r.Health = d.Health()
 	}
-	if mine.Phase == bootstrap.Joined {
+	if status.Phase == bootstrap.Joined {
 		r.Members = map[string]bootstrap.Label{}
 		for id, e := range d.Peers.Members() {
 			if len(r.Members) < bootstrap.MaxMembers {
@@ -249,10 +249,10 @@ func (d *discovery) report(mine bootstrap.Status) probe.Report {
 		}
 	}
 	// Report only the leader that raft knows: a hint from another node could circulate forever.
-	if m := d.Replica.Member(); m != nil {
+	if m := d.Replica.Instance(); m != nil {
 		if _, id := m.Raft.LeaderWithID(); id != "" {
 			l := d.Peers.Describe(string(id))
-			r.Leader = &probe.Leader{ID: l.ID, Name: l.Name, Address: l.Address, Term: d.Links.Term()}
+			r.Leader = &probe.Leader{ID: l.ID, Name: l.Name, Address: l.Address, Term: d.Forwarder.Term()}
 		}
 	}
 	return r

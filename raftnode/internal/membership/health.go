@@ -14,162 +14,161 @@ import (
 )
 
 const (
-	maxLag        = 3 * time.Second  // a healthy member has applied all log entries older than this
-	StableFor     = time.Second      // a spare that is healthy for this long may vote
-	lastsAfter    = time.Minute      // a spare that is healthy for this long may replace a healthy voter
-	agentSettles  = time.Second      // an agent that is connected for this long may become a spare
-	successorWait = 8 * time.Second  // a voter that leaves waits for its successor for this long
-	lossesFor     = 15 * time.Minute // how long a loss is remembered
-	fewLosses     = 2                // a restart, and another one
+	maxLag             = 3 * time.Second  // a healthy member has applied all entries older than this
+	StablePeriod       = time.Second      // a non-voter must be healthy this long to be promoted
+	longStablePeriod   = time.Minute      // a non-voter must be healthy this long to replace a healthy voter
+	proxyStablePeriod  = time.Second      // a proxy must be connected this long to become a non-voter
+	replacementTimeout = 8 * time.Second  // how long a leaving voter waits for its replacement
+	flapWindow         = 15 * time.Minute // how long a loss of contact is remembered
+	toleratedFlaps     = 2                // allows for two restarts
 )
 
-// observation is what the Raft leader remembers of a member during its term.
-type observation struct {
-	met      time.Time // when it was first seen in the configuration
-	verdict  peers.Verdict
-	complete time.Time   // when it last had all entries of the leader's log; zero: not in this term
-	healthy  time.Time   // since when it has been healthy; zero: it is not
-	leaving  time.Time   // since when it has been leaving; zero: it is not
-	lost     []time.Time // when it fell silent without a reason, within lossesFor
+// memberHealth is what the leader tracks about a member during its term.
+type memberHealth struct {
+	firstSeen    time.Time // when it was first seen in the configuration
+	status       peers.HealthStatus
+	caughtUpAt   time.Time   // when it last had the leader's whole log; zero if not in this term
+	healthySince time.Time   // zero if it is not healthy
+	leavingSince time.Time   // zero if it is not leaving
+	flaps        []time.Time // when it became unreachable without a known cause, within flapWindow
 
-	nearer  time.Time // when its log last came nearer to the leader's, or was not behind
-	lacks   uint64    // entries, at that time
-	arrived int64     // bytes of a snapshot, at that time
-	applied uint64    // its applied index, at that time
+	lastProgress  time.Time // when it last made progress catching up, or was not lagging
+	backlog       uint64    // entries still to receive and to apply at that time
+	snapshotBytes int64     // snapshot bytes received at that time
+	applied       uint64    // its applied index at that time
 }
 
-// observe judges the members of a configuration, and returns them as input for autopilot.Decide.
-func (r *reconciler) observe(c raft.Configuration) (all []autopilot.Member) {
+// observe updates the health of the members of a configuration and returns them as input for autopilot.Decide.
+func (r *reconciler) observe(c raft.Configuration) (members []autopilot.Member) {
 	now := time.Now()
-	maps.DeleteFunc(r.seen, func(id raft.ServerID, _ observation) bool { return !replica.Contains(c, id) })
-	end, doomed := r.leadership.Member.LogEnd(), r.doomed(c)
-	end.Applied = r.leadership.Member.Applied()
-	r.noteEnd(now, end)
-	for _, one := range c.Servers {
-		id := string(one.ID)
-		seen, known := r.seen[one.ID]
-		before := seen.verdict
+	maps.DeleteFunc(r.memberHealth, func(id raft.ServerID, _ memberHealth) bool { return !replica.Contains(c, id) })
+	end, lostData := r.term.Instance.LogEnd(), r.membersWithLostData(c)
+	end.Applied = r.term.Instance.Applied()
+	r.sampleLog(now, end)
+	for _, server := range c.Servers {
+		id := string(server.ID)
+		h, known := r.memberHealth[server.ID]
+		before := h.status
 		if !known {
-			seen = observation{met: now, verdict: r.firstVerdict(id), lacks: math.MaxUint64}
+			h = memberHealth{firstSeen: now, status: r.initialStatus(id), backlog: math.MaxUint64}
 		}
-		r.judge(id, &seen, end, now)
-		if seen.verdict != before {
-			r.logVerdict(id, seen.verdict)
-			if s := r.Peers.Describe(id); seen.verdict == peers.Silent && !s.Ended && s.Failure == "" {
-				seen.lost = append(seen.lost, now)
+		r.updateHealth(id, &h, end, now)
+		if h.status != before {
+			r.logStatusChange(id, h.status)
+			if s := r.Peers.Describe(id); h.status == peers.Unreachable && !s.Stopped && s.Failure == "" {
+				h.flaps = append(h.flaps, now)
 			}
 		}
-		seen.lost = slices.DeleteFunc(seen.lost, func(at time.Time) bool { return now.Sub(at) > lossesFor })
-		seen.leaving = since(seen.leaving, now, r.leaves(id) || slices.Contains(doomed, one.ID))
-		r.seen[one.ID] = seen
-		all = append(all, r.describe(one, seen, now))
+		h.flaps = slices.DeleteFunc(h.flaps, func(at time.Time) bool { return now.Sub(at) > flapWindow })
+		h.leavingSince = trueSince(h.leavingSince, now, r.isLeaving(id) || slices.Contains(lostData, server.ID))
+		r.memberHealth[server.ID] = h
+		members = append(members, r.autopilotMember(server, h, now))
 	}
-	return all
+	return members
 }
 
-// firstVerdict returns what holds until this leader has reason for another verdict: that of the last leader, if
-// there was one, unless the member is silent.
-func (r *reconciler) firstVerdict(id string) peers.Verdict {
+// initialStatus returns the status that a member has until this leader has evidence of its own. That is the status
+// assigned by the previous leader, if any, unless the member is unreachable.
+func (r *reconciler) initialStatus(id string) peers.HealthStatus {
 	v, p := r.Peers.View(), r.Peers.Get(id)
-	if (v == nil || v.HasMember(id)) && r.Peers.IsSilent(min(p.Silence(), time.Since(p.Probed))) {
-		return peers.Silent
+	if (v == nil || v.HasMember(id)) && r.Peers.IsUnreachable(min(p.SinceLastContact(), time.Since(p.LastProbe))) {
+		return peers.Unreachable
 	}
-	return v.Judge(id)
+	return v.HealthOf(id)
 }
 
-// judge updates what is known of a member. end is that of the leader's log. Silence and lag count no longer than this
-// leader has known the member, or has been awake.
-func (r *reconciler) judge(id string, seen *observation, end peer.LogEnd, now time.Time) {
+// updateHealth updates h from the member's latest state. end is the end of the leader's log. Time without contact and
+// lag only count from when this leader first saw the member, or from this process's last pause if that is later.
+func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPosition, now time.Time) {
 	if id == r.Self.ID {
-		seen.verdict, seen.healthy, seen.nearer = peers.Well, since(seen.healthy, now, true), now
+		h.status, h.healthySince, h.lastProgress = peers.Healthy, trueSince(h.healthySince, now, true), now
 		return
 	}
 	p := r.Peers.Get(id)
-	if p.Conn.Log.Arrived > seen.arrived { // it answers no heartbeat while it installs a snapshot
-		r.Peers.Seen(id, now)
-		p.Contact = now
+	if p.Conn.Log.SnapshotBytes > h.snapshotBytes { // it does not respond to heartbeats while installing a snapshot
+		r.Peers.RecordContact(id, now)
+		p.LastContact = now
 	}
-	if at := r.completeAt(p.Conn.Log, end.Term); at.After(seen.complete) {
-		seen.complete = at
+	if at := r.caughtUpAt(p.Conn.Log, end.Term); at.After(h.caughtUpAt) {
+		h.caughtUpAt = at
 	}
-	watched, silence, lag := min(now.Sub(seen.met), r.Pauses.Awake()), p.Silence(), now.Sub(seen.complete)
+	watched, sinceContact, lag := min(now.Sub(h.firstSeen), r.Pauses.SinceLastPause()), p.SinceLastContact(), now.Sub(h.caughtUpAt)
 	if p.Conn.Open == 0 {
-		silence = max(silence, now.Sub(p.Conn.Pinged))
+		sinceContact = max(sinceContact, now.Sub(p.Conn.LastPing))
 	}
-	if seen.verdict == peers.Behind { // heartbeats are often late on a link that is too slow
-		silence /= 3
+	if h.status == peers.Lagging { // heartbeats are often late on a link that is too slow
+		sinceContact /= 3
 	}
 	switch {
-	case r.Peers.IsSilent(min(silence, watched)):
-		seen.verdict = peers.Silent
+	case r.Peers.IsUnreachable(min(sinceContact, watched)):
+		h.status = peers.Unreachable
 	case min(lag, watched) > r.maxLag(), p.Conn.Log.Replaying:
-		seen.verdict = peers.Behind
-	case lag <= r.maxLag()/2: // between the two limits, the verdict stays
-		seen.verdict = peers.Well
+		h.status = peers.Lagging
+	case lag <= r.maxLag()/2: // hysteresis: between the two limits the status is unchanged
+		h.status = peers.Healthy
 	}
-	seen.healthy = since(seen.healthy, now, seen.verdict == peers.Well && !seen.complete.IsZero() && p.Conn.Open > 0)
-	seen.approach(end, p.Conn.Log, now)
+	h.healthySince = trueSince(h.healthySince, now, h.status == peers.Healthy && !h.caughtUpAt.IsZero() && p.Conn.Open > 0)
+	h.trackProgress(end, p.Conn.Log, now)
 }
 
-// approach records whether a member that is behind is catching up: it has fewer entries to receive and to apply
-// than ever since it fell behind, more of a snapshot has arrived, or the replay of its own log has advanced.
-func (o *observation) approach(end, log peer.LogEnd, now time.Time) {
-	lacks := end.Index - min(end.Index, log.Index) + end.Applied - min(end.Applied, log.Applied)
+// trackProgress records whether a lagging member is catching up. It is if its backlog is the smallest since it
+// started lagging, if more of a snapshot has arrived, or if the replay of its own log has advanced.
+func (o *memberHealth) trackProgress(end, log peer.LogPosition, now time.Time) {
+	backlog := end.Index - min(end.Index, log.Index) + end.Applied - min(end.Applied, log.Applied)
 	replayed := log.Replaying && log.Applied != o.applied // a restart moves the index back
-	if o.verdict != peers.Behind || lacks < o.lacks || log.Arrived > o.arrived || replayed {
-		o.nearer, o.lacks, o.arrived, o.applied = now, lacks, log.Arrived, log.Applied
+	if o.status != peers.Lagging || backlog < o.backlog || log.SnapshotBytes > o.snapshotBytes || replayed {
+		o.lastProgress, o.backlog, o.snapshotBytes, o.applied = now, backlog, log.SnapshotBytes, log.Applied
 	}
 }
 
-// since returns when a condition became true: before, or now if before is zero. It returns zero if the
-// condition is false.
-func since(before, now time.Time, is bool) time.Time {
-	if is && before.IsZero() {
+// trueSince returns the time since which a condition has held, given the previous result prev. It returns the zero
+// time if cond is false.
+func trueSince(prev, now time.Time, cond bool) time.Time {
+	if cond && prev.IsZero() {
 		return now
-	} else if is {
-		return before
+	} else if cond {
+		return prev
 	}
 	return time.Time{}
 }
 
-// logVerdict logs a new verdict about a member.
-func (r *reconciler) logVerdict(id string, v peers.Verdict) {
+// logStatusChange logs a member's new health status.
+func (r *reconciler) logStatusChange(id string, v peers.HealthStatus) {
 	log := r.Log.With("id", id, "name", r.Peers.NameOf(id))
 	switch {
-	case v == peers.Silent:
+	case v == peers.Unreachable:
 		log.Warn("a member of the group does not answer")
-	case v == peers.Behind && r.Peers.Get(id).Conn.Log.Replaying:
+	case v == peers.Lagging && r.Peers.Get(id).Conn.Log.Replaying:
 		log.Info("member is replaying its log")
-	case v == peers.Behind:
+	case v == peers.Lagging:
 		log.Warn("member is reachable but has not received or applied recent log entries")
 	default:
 		log.Info("the member is healthy again")
 	}
 }
 
-// maxLag returns how old an entry is at most that a healthy member lacks.
+// maxLag returns the maximum age of an entry that a healthy member may be missing.
 func (r *reconciler) maxLag() time.Duration { return max(maxLag, 3*r.Timing.Election) }
 
-// noteEnd records the end of the leader's log. Lag is a time, not a number of entries: their sizes differ by a
-// factor of a thousand, so a number does not show how long a member needs to catch up.
-func (r *reconciler) noteEnd(now time.Time, end peer.LogEnd) {
-	r.ends = append(r.ends, endAt{now, end.Index, end.Applied})
-	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= r.maxLag() {
-		r.ends = r.ends[1:]
+// sampleLog records the current end of the leader's log. Lag is measured in time rather than entries: entry sizes
+// vary by a factor of a thousand, so a count does not show how long a member needs to catch up.
+func (r *reconciler) sampleLog(now time.Time, end peer.LogPosition) {
+	r.logSamples = append(r.logSamples, logSample{now, end.Index, end.Applied})
+	for len(r.logSamples) > 1 && now.Sub(r.logSamples[1].at) >= r.maxLag() {
+		r.logSamples = r.logSamples[1:]
 	}
 }
 
-// endAt is the leader's last and applied index at some time.
-type endAt struct {
+// logSample is the leader's last index and applied index at a point in time.
+type logSample struct {
 	at             time.Time
 	index, applied uint64
 }
 
-// completeAt returns when the leader's log last had no entry that another member lacks, and the leader had applied
-// nothing that the member has not. It returns zero if that was long ago.
-// term is that of the leader's last entry.
-func (r *reconciler) completeAt(log peer.LogEnd, term uint64) (at time.Time) {
-	for _, end := range r.ends {
+// caughtUpAt returns the time of the newest sample that a member has caught up with, in both stored and applied
+// entries. It returns the zero time if the member is behind all samples. term is the term of the leader's last entry.
+func (r *reconciler) caughtUpAt(log peer.LogPosition, term uint64) (at time.Time) {
+	for _, end := range r.logSamples {
 		if log.Term == term && log.Index >= end.index && log.Applied >= end.applied {
 			at = end.at
 		}
@@ -177,44 +176,45 @@ func (r *reconciler) completeAt(log peer.LogEnd, term uint64) (at time.Time) {
 	return at
 }
 
-func (r *reconciler) describe(one raft.Server, seen observation, now time.Time) autopilot.Member {
-	id := string(one.ID)
+func (r *reconciler) autopilotMember(server raft.Server, h memberHealth, now time.Time) autopilot.Member {
+	id := string(server.ID)
 	s, p, isSelf := r.Peers.Describe(id), r.Peers.Get(id), id == r.Self.ID
-	healthy, silent := now.Sub(since(seen.healthy, now, true)), time.Duration(0)
-	if !isSelf { // no longer than this leader has known the member, or has been awake
-		silent = min(p.Silence(), now.Sub(seen.met), r.Pauses.Awake())
+	healthy, sinceContact := now.Sub(trueSince(h.healthySince, now, true)), time.Duration(0)
+	if !isSelf { // count only since this leader first saw the member and since its own last pause
+		sinceContact = min(p.SinceLastContact(), now.Sub(h.firstSeen), r.Pauses.SinceLastPause())
 	}
 	return autopilot.Member{
-		ID: id, Voter: one.Suffrage == raft.Voter, Leader: isSelf, Zone: s.Zone, Ephemeral: s.Ephemeral,
-		Healthy: !seen.healthy.IsZero(), Stable: healthy >= StableFor, Lasting: healthy >= lastsAfter,
-		Silent: silent, Stuck: min(now.Sub(seen.nearer), r.Pauses.Awake()),
-		Wiped:   r.Peers.HasReturnedAnew(id, s.Name),
-		Leaving: !seen.leaving.IsZero(), LeavesNow: !seen.leaving.IsZero() && now.Sub(seen.leaving) > successorWait,
-		Agent: isSelf && r.Self.About.Agent || p.Conn.About.Agent, Connected: p.Conn.Open > 0,
+		ID: id, Voter: server.Suffrage == raft.Voter, Leader: isSelf, Zone: s.Zone, Ephemeral: s.Ephemeral,
+		Healthy: !h.healthySince.IsZero(), Stable: healthy >= StablePeriod, LongStable: healthy >= longStablePeriod,
+		SinceContact: sinceContact, SinceProgress: min(now.Sub(h.lastProgress), r.Pauses.SinceLastPause()),
+		Wiped:   r.Peers.RejoinedWithNewID(id, s.Name),
+		Leaving: !h.leavingSince.IsZero(), LeaveOverdue: !h.leavingSince.IsZero() && now.Sub(h.leavingSince) > replacementTimeout,
+		ProxyOnly: isSelf && r.Self.Meta.Proxy || p.Conn.Meta.Proxy, Connected: p.Conn.Open > 0,
 	}
 }
 
-// leaves reports whether a member has announced to leave, or an administrator removes it. A
-// disconnected member counts too: it may have become a spare just when it announced to leave.
-func (r *reconciler) leaves(id string) bool {
+// isLeaving reports whether a member has announced that it is leaving, or is being removed by an administrator. This
+// includes disconnected members, because a node may have been added as a non-voter just as it made the announcement.
+func (r *reconciler) isLeaving(id string) bool {
 	return r.Peers.Get(id).Conn.Leaving || r.isRemoved(id) || id == r.Self.ID && r.Self.Leaving.Load()
 }
 
-// doomed returns the members whose data directory was deleted, and that the group can do without. They
-// still work, but end when they next write a snapshot: all at about the same time. So they leave one
-// after another, while at least two other voters are healthy, and each returns as a new member.
-func (r *reconciler) doomed(c raft.Configuration) (ids []raft.ServerID) {
+// membersWithLostData returns the members whose data directory has been deleted and that the cluster can do without.
+// Such members keep working until their next snapshot, and would then all exit at about the same time. Voters are
+// therefore removed one at a time, and only while at least two other voters are healthy. Each can then return as a
+// new member.
+func (r *reconciler) membersWithLostData(c raft.Configuration) (ids []raft.ServerID) {
 	var voter raft.ServerID
 	others := 0
-	for _, one := range c.Servers {
-		id := string(one.ID)
+	for _, server := range c.Servers {
+		id := string(server.ID)
 		lost := r.Peers.Describe(id).DataLost
 		switch {
-		case one.Suffrage != raft.Voter && lost:
-			ids = append(ids, one.ID)
-		case one.Suffrage != raft.Voter || r.seen[one.ID].healthy.IsZero():
+		case server.Suffrage != raft.Voter && lost:
+			ids = append(ids, server.ID)
+		case server.Suffrage != raft.Voter || r.memberHealth[server.ID].healthySince.IsZero():
 		case lost && voter == "":
-			voter = one.ID
+			voter = server.ID
 		default:
 			others++
 		}
@@ -225,31 +225,32 @@ func (r *reconciler) doomed(c raft.Configuration) (ids []raft.ServerID) {
 	return ids
 }
 
-// agents lists the sidecars that could become spares. A sidecar that could not be dialed is listed again
-// after a pause, and only if there is no other, because each dial may delay the others by a second.
-func (r *reconciler) agents(c raft.Configuration) (agents []autopilot.Agent) {
-	var again []autopilot.Agent
-	maps.DeleteFunc(r.unreached, func(id string, _ failedDial) bool { return r.Peers.Get(id).Conn.Open == 0 })
+// eligibleProxies lists the nodes that could become non-voters. A node that could not be dialed is only listed again
+// after a backoff, and only if there are no others, because each failed dial can delay the others by a second.
+func (r *reconciler) eligibleProxies(c raft.Configuration) (proxies []autopilot.Proxy) {
+	var retries []autopilot.Proxy
+	maps.DeleteFunc(r.failedDials, func(id string, _ failedDial) bool { return r.Peers.Get(id).Conn.Open == 0 })
 	for id, p := range r.Peers.All() {
 		if !r.mayJoin(id) || replica.Contains(c, raft.ServerID(id)) {
 			continue
 		}
-		agent := autopilot.Agent{ID: id, Zone: p.Conn.About.Zone, Ephemeral: p.Conn.About.Ephemeral}
-		if failed, has := r.unreached[id]; !has {
-			agents = append(agents, agent)
-		} else if time.Since(failed.at) >= failed.pause {
-			again = append(again, agent)
+		proxy := autopilot.Proxy{ID: id, Zone: p.Conn.Meta.Zone, Ephemeral: p.Conn.Meta.Ephemeral}
+		if failed, has := r.failedDials[id]; !has {
+			proxies = append(proxies, proxy)
+		} else if time.Since(failed.at) >= failed.backoff {
+			retries = append(retries, proxy)
 		}
 	}
-	if len(agents) == 0 {
-		return again
+	if len(proxies) == 0 {
+		return retries
 	}
-	return agents
+	return proxies
 }
 
-// mayJoin reports whether a sidecar has been connected for long enough, directly, and wants to stay.
+// mayJoin reports whether a node is eligible to become a member: it has been directly connected for long enough, has
+// its data directory, is not configured as a proxy, and is not leaving.
 func (r *reconciler) mayJoin(id string) bool {
 	c := r.Peers.Get(id).Conn
-	return c.Open > 0 && c.Via == "" && time.Since(c.Since) >= agentSettles && !c.Leaving && !c.DataLost &&
-		!c.About.Agent && !r.isRemoved(id)
+	return c.Open > 0 && c.Via == "" && time.Since(c.Since) >= proxyStablePeriod && !c.Leaving && !c.DataLost &&
+		!c.Meta.Proxy && !r.isRemoved(id)
 }

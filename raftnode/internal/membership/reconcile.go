@@ -17,42 +17,42 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
-// reconciler changes the members of the group, one at a time, until they match [autopilot.Want]. It
-// runs on the Raft leader and ends with its term. The rule is [autopilot.Decide]; health.go provides
-// its input.
+// reconciler changes the cluster's membership, one server at a time, until it matches the [autopilot.Config]. It runs
+// on the leader for one term. [autopilot.Decide] makes the decisions, using the health information gathered in
+// health.go.
 //
-// hashicorp/raft uses a configuration as soon as it is appended. If the voters of a new
-// configuration do not answer, the group stops for good. The known health of members can be seconds
-// old. Therefore each change waits until a majority of the resulting voters has answered a request
-// that was sent after the decision. The voters have two leader leases to answer: one for the
-// heartbeat in progress, one for the next. Raft starts the change at once or not at all. Otherwise
-// the answers could be stale after a stall of the leader's disk.
+// hashicorp/raft uses a configuration as soon as it is appended, so if the new voters do not respond, the cluster
+// becomes permanently unavailable. Health information can be seconds old. Each change therefore waits until a quorum
+// of the resulting voters has acknowledged a request sent after the decision. The voters have two leader lease
+// periods to respond: one for the heartbeat in progress and one for the next. raft must then start the change
+// immediately or not at all; otherwise a stall of the leader's disk could make the acknowledgments stale.
 type reconciler struct {
-	*Group
-	leadership *replica.Leadership
+	*Manager
+	term *replica.LeaderTerm
 
-	unreached map[string]failedDial         // the last one of a sidecar that could join
-	seen      map[raft.ServerID]observation // the members of the configuration
-	ends      []endAt                       // of the leader's log lately, oldest first
-	upgrade   autopilot.Upgrade             // what the next feature level waits for
-	upgradeAt time.Time                     // when that was determined; zero: it was not
-	full      string                        // the limit that the group had reached
-	fullAt    time.Time                     // at this time
+	failedDials    map[string]failedDial          // last failed dial to each eligible proxy
+	memberHealth   map[raft.ServerID]memberHealth // health of each member of the configuration
+	logSamples     []logSample                    // recent samples of the leader's log, oldest first
+	upgrade        autopilot.Upgrade              // progress toward the next feature level
+	upgradeAt      time.Time                      // when upgrade was computed; zero if never
+	limitReached   string                         // the limit that the cluster last reached
+	limitReachedAt time.Time                      // when it was last reached
 }
 
 const (
-	reconcileEvery = 500 * time.Millisecond
-	changeTimeout  = 5 * time.Second  // for committing a change of the configuration
-	fullFor        = 3 * time.Second  // a group counts as full for this long
-	deadAfter      = 5 * time.Second  // a voter that is silent for this long is replaced
-	RemoveAfter    = 15 * time.Minute // a spare that is silent for this long is removed
+	reconcileInterval   = 500 * time.Millisecond
+	configChangeTimeout = 5 * time.Second  // wait for a configuration change to commit
+	limitReachedTTL     = 3 * time.Second  // how long the cluster is still reported as full
+	deadVoterTimeout    = 5 * time.Second  // a voter that is unreachable this long is replaced
+	RemoveTimeout       = 15 * time.Minute // a non-voter that is unreachable this long is removed
 )
 
 func (r *reconciler) run(ctx context.Context) {
-	ticker := time.NewTicker(reconcileEvery)
+	ticker := time.NewTicker(reconcileInterval)
 	defer ticker.Stop()
 	for {
-		// An even number of voters survives fewer failures, so the next change follows at once.
+		// Make consecutive changes without waiting for the ticker, because an intermediate even number of voters
+		// tolerates fewer failures.
 		for r.reconcile(ctx) {
 		}
 		select {
@@ -66,44 +66,44 @@ func (r *reconciler) run(ctx context.Context) {
 // reconcile publishes the cluster view, then makes the next change, if one is due. It reports
 // whether it made a change.
 func (r *reconciler) reconcile(ctx context.Context) bool {
-	c, index := r.leadership.Member.Configuration()
-	all := r.observe(c)
-	if view := r.view(); view != nil {
-		r.Peers.Learn(view)
+	c, index := r.term.Instance.Configuration()
+	members := r.observe(c)
+	if view := r.buildView(); view != nil {
+		r.Peers.UpdateView(view)
 		r.raiseLevel(ctx)
 	}
-	if ctx.Err() != nil || !r.leadership.Current() || index > r.leadership.Member.Committed() {
+	if ctx.Err() != nil || !r.term.IsCurrent() || index > r.term.Instance.Committed() {
 		return false
 	}
-	step := autopilot.Decide(r.want(), all, r.agents(c))
-	for _, next := range changes(step) {
+	step := autopilot.Decide(r.autopilotConfig(), members, r.eligibleProxies(c))
+	for _, next := range configChanges(step) {
 		if r.apply(ctx, c, index, next) {
 			return true
 		}
 	}
 	if step.Transfer {
 		r.Log.Info("transferring Raft leadership, because this node will stop voting")
-		r.Replica.HandOver(ctx)
+		r.Replica.TransferLeadership(ctx)
 	}
 	return false
 }
 
-// view returns the group as seen by this Raft leader. It returns nil while a change of the
-// configuration is not committed, because other nodes act on the view.
-func (r *reconciler) view() *peers.View {
-	m := r.leadership.Member
+// buildView returns the cluster as seen by this leader. It returns nil while a configuration change is uncommitted,
+// because other nodes act on the view.
+func (r *reconciler) buildView() *peers.View {
+	m := r.term.Instance
 	c, index := m.Configuration()
 	if index > m.Committed() {
 		return nil
 	}
-	v := &peers.View{Cluster: r.Self.Cluster(), Term: r.leadership.Term, Index: index, Leader: r.Self.ID,
+	v := &peers.View{Cluster: r.Self.Cluster(), Term: r.term.Term, Index: index, Leader: r.Self.ID,
 		MinTTL: int64(r.Timing.MinTTL), Level: uint32(r.Replica.Level()), Replaced: r.Self.Replaced(),
-		Nodes: r.Peers.DescribeMembers(c), Run: r.lifeOfGroup()}
+		Nodes: r.Peers.DescribeMembers(c), Epoch: r.clusterEpoch()}
 	for i, s := range v.Nodes {
-		seen := r.seen[raft.ServerID(s.ID)]
-		v.Nodes[i].Verdict = seen.verdict
-		if len(seen.lost) > fewLosses {
-			v.Nodes[i].Losses = len(seen.lost)
+		seen := r.memberHealth[raft.ServerID(s.ID)]
+		v.Nodes[i].Health = seen.status
+		if len(seen.flaps) > toleratedFlaps {
+			v.Nodes[i].Flaps = len(seen.flaps)
 		}
 	}
 	for id, p := range r.Peers.All() {
@@ -111,26 +111,26 @@ func (r *reconciler) view() *peers.View {
 			v.Nodes = append(v.Nodes, r.Peers.Describe(id))
 		}
 	}
-	v.Upgrade = r.nextLevel(v).Coarse()
-	v.Full = r.fullLately()
+	v.Upgrade = r.nextLevel(v).Truncated()
+	v.Full = r.recentlyReachedLimit()
 	v.Seal()
 	return v
 }
 
-// nextLevel returns what the group waits for before it gets the next feature level. A new Raft leader goes
-// on from the last view, so that a change of the leader does not start the day anew.
+// nextLevel updates and returns the progress toward the next feature level. A new leader continues from the last
+// view, so that a leader change does not restart the waiting period.
 func (r *reconciler) nextLevel(v *peers.View) autopilot.Upgrade {
 	now := time.Now()
 	if last := r.Peers.View(); r.upgradeAt.IsZero() && last != nil {
 		r.upgrade, r.upgradeAt = last.Upgrade, now
 	}
-	known := map[string]uint32{}
+	levels := map[string]uint32{}
 	for _, s := range v.Nodes {
-		if other, twice := known[s.Name]; !twice || s.Level < other {
-			known[s.Name] = s.Level
+		if other, ok := levels[s.Name]; !ok || s.Level < other {
+			levels[s.Name] = s.Level
 		}
 	}
-	r.upgrade, r.upgradeAt = autopilot.Next(v.Level, known, r.upgrade, now.Sub(r.upgradeAt)), now
+	r.upgrade, r.upgradeAt = autopilot.NextUpgrade(v.Level, levels, r.upgrade, now.Sub(r.upgradeAt)), now
 	return r.upgrade
 }
 
@@ -138,9 +138,9 @@ func (r *reconciler) raiseLevel(ctx context.Context) {
 	if !r.upgrade.IsDue() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.Port.Within(changeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.Port.WithRTT(configChangeTimeout))
 	defer cancel()
-	if err := r.leadership.Raise(ctx, lease.Level(r.upgrade.Level)); err != nil {
+	if err := r.term.RaiseFeatureLevel(ctx, lease.Level(r.upgrade.Level)); err != nil {
 		r.Log.Warn("raising the feature level failed; trying again", "err", err)
 		return
 	}
@@ -148,56 +148,57 @@ func (r *reconciler) raiseLevel(ctx context.Context) {
 		"level", r.upgrade.Level, "release", lease.Level(r.upgrade.Level).Release())
 }
 
-// fullLately returns the limit of the group at which new leases are refused; "" if there is room. A group that stays
-// near its limit has room for a moment after the end of each lease, which the next client takes.
-func (r *reconciler) fullLately() string {
+// recentlyReachedLimit returns the limit that is causing the cluster to reject new leases, or "" if there is none.
+// The result persists for limitReachedTTL, because a cluster at its limit briefly has capacity whenever a lease is
+// released, until the next client takes it.
+func (r *reconciler) recentlyReachedLimit() string {
 	r.Replica.Read(func(s *lease.State) {
-		if full := s.Full(); full != "" {
-			r.full, r.fullAt = full, time.Now()
+		if full := s.LimitReached(); full != "" {
+			r.limitReached, r.limitReachedAt = full, time.Now()
 		}
 	})
-	if time.Since(r.fullAt) > fullFor {
+	if time.Since(r.limitReachedAt) > limitReachedTTL {
 		return ""
 	}
-	return r.full
+	return r.limitReached
 }
 
-// lifeOfGroup returns the run of the group. This leader begins one if it knows of none: then it has started
-// since, and so has the leader before it.
-func (r *reconciler) lifeOfGroup() peer.Run {
-	if v := r.Peers.View(); v != nil && v.Run.ID != "" {
-		return v.Run
+// clusterEpoch returns the cluster's current epoch. If this leader does not know of one, it starts a new one: in that
+// case both this node and the previous leader have restarted since the last epoch.
+func (r *reconciler) clusterEpoch() peer.Epoch {
+	if v := r.Peers.View(); v != nil && v.Epoch.ID != "" {
+		return v.Epoch
 	}
-	return peer.Run{ID: rand.Text(), Began: time.Now().UnixMilli()}
+	return peer.Epoch{ID: rand.Text(), StartedAt: time.Now().UnixMilli()}
 }
 
-// want returns the desired state of the group, from the flags of its Raft leader.
-func (r *reconciler) want() autopilot.Want {
-	return autopilot.Want{Voters: r.Self.About.Voters, Spares: r.Self.About.Spares,
-		DeadAfter: max(deadAfter, 3*r.Timing.Election), StuckAfter: 5 * r.maxLag(),
-		RemoveAfter: RemoveAfter, EphemeralAfter: splitbrain.EphemeralAfter}
+// autopilotConfig returns the desired state of the cluster, according to the leader's flags.
+func (r *reconciler) autopilotConfig() autopilot.Config {
+	return autopilot.Config{Voters: r.Self.Meta.Voters, NonVoters: r.Self.Meta.NonVoters,
+		DeadTimeout: max(deadVoterTimeout, 3*r.Timing.Election), StuckTimeout: 5 * r.maxLag(),
+		RemoveTimeout: RemoveTimeout, EphemeralTimeout: splitbrain.EphemeralTimeout}
 }
 
-// changes lists the changes of a step in the order in which they are tried.
-func changes(s autopilot.Step) []replica.Change {
-	all := []replica.Change{
+// configChanges lists the changes in a step, in the order in which they are attempted.
+func configChanges(s autopilot.Step) []replica.ConfigChange {
+	list := []replica.ConfigChange{
 		{Kind: "promoted", ID: raft.ServerID(s.Promote)},
 		{Kind: "demoted", ID: raft.ServerID(s.Demote)},
 		{Kind: "added", ID: raft.ServerID(s.Add)},
 	}
 	for _, id := range s.Remove {
-		all = append(all, replica.Change{Kind: "removed", ID: raft.ServerID(id)})
+		list = append(list, replica.ConfigChange{Kind: "removed", ID: raft.ServerID(id)})
 	}
-	return slices.DeleteFunc(all, func(c replica.Change) bool { return c.ID == "" })
+	return slices.DeleteFunc(list, func(c replica.ConfigChange) bool { return c.ID == "" })
 }
 
 // apply makes one change, based on the configuration at index, and waits until it is committed.
-func (r *reconciler) apply(ctx context.Context, c raft.Configuration, index uint64, next replica.Change) bool {
-	if next.Kind == "added" && !r.reaches(ctx, string(next.ID)) {
+func (r *reconciler) apply(ctx context.Context, c raft.Configuration, index uint64, next replica.ConfigChange) bool {
+	if next.Kind == "added" && !r.canDial(ctx, string(next.ID)) {
 		return false
 	}
 	log := r.Log.With("change", next.Kind, "id", next.ID, "name", r.Peers.NameOf(string(next.ID)))
-	if !r.supported(next, c.Servers) {
+	if !r.hasQuorumAfter(next, c.Servers) {
 		log.Debug("postponing a membership change: too few of the resulting voters answer")
 		return false
 	}
@@ -205,59 +206,59 @@ func (r *reconciler) apply(ctx context.Context, c raft.Configuration, index uint
 		return false
 	}
 	log.Info("changing the members")
-	ctx, cancel := context.WithTimeout(ctx, r.Port.Within(changeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.Port.WithRTT(configChangeTimeout))
 	defer cancel()
-	if err := r.leadership.Change(ctx, next, index); err != nil {
+	if err := r.term.ChangeConfig(ctx, next, index); err != nil {
 		log.Warn("the change of the members failed; trying again", "err", err)
 		return false
 	}
-	r.Changed(next.Kind)
+	r.OnConfigChange(next.Kind)
 	switch next.Kind {
 	case "added":
-		delete(r.seen, next.ID) // it may have been a member before, and silent since
+		delete(r.memberHealth, next.ID) // it may have been a member before, with stale health data
 	case "removed":
-		r.leadership.Member.Transport.Forget(next.ID)
+		r.term.Instance.Transport.RemovePeer(next.ID)
 	}
 	return true
 }
 
 const (
-	reachWithin = time.Second     // for a dial, which delays other changes of the members
-	reachAgain  = 5 * time.Second // the pause after a dial that failed; it doubles each time
-	reachSeldom = time.Minute     // the longest pause
+	dialCheckTimeout = time.Second     // kept short because the dial delays other membership changes
+	minDialBackoff   = 5 * time.Second // doubles after each failed dial
+	maxDialBackoff   = time.Minute
 )
 
 type failedDial struct {
-	at    time.Time
-	pause time.Duration // before the next one
+	at      time.Time
+	backoff time.Duration // delay before the next attempt
 }
 
-// reaches reports whether the Raft leader can connect to a sidecar that could become a member. A sidecar
-// behind a firewall or NAT can be unreachable. It then stays an agent.
-func (r *reconciler) reaches(ctx context.Context, id string) bool {
+// canDial reports whether the leader can connect to a node that could become a member. A node behind a firewall or
+// NAT may be unreachable, in which case it remains a proxy.
+func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	to := r.Peers.Get(id)
-	dialing, cancel := context.WithTimeout(ctx, r.Port.Within(reachWithin))
+	dialing, cancel := context.WithTimeout(ctx, r.Port.WithRTT(dialCheckTimeout))
 	defer cancel()
 	a := probe.Send(dialing, r.Port, to.Address, bootstrap.Status{})
 	if a.Err == nil && a.Hello.NodeID == id {
-		delete(r.unreached, id)
+		delete(r.failedDials, id)
 		return true
 	}
-	last := r.unreached[id].pause
+	last := r.failedDials[id].backoff
 	if last == 0 && ctx.Err() == nil {
 		r.Log.Warn("a sidecar cannot become a member, because this Raft leader does not reach its peer port; "+
 			"it stays an agent", "id", id, "name", to.Name, "addr", to.Address, "answered", a.Hello.NodeID, "err", a.Err)
 	}
-	r.unreached[id] = failedDial{time.Now(), min(max(reachAgain, 2*last), reachSeldom)}
+	r.failedDials[id] = failedDial{time.Now(), min(max(minDialBackoff, 2*last), maxDialBackoff)}
 	return false
 }
 
-// supported reports whether a majority of the voters after a change answers now. A new voter must
-// answer itself. If it does not, another spare may be available.
-func (r *reconciler) supported(next replica.Change, servers []raft.Server) bool {
-	within := 2 * r.Timing.LeaderLease
-	if next.Kind == "promoted" && !r.leadership.Answered([]raft.Server{{ID: next.ID, Suffrage: raft.Voter}}, within) {
+// hasQuorumAfter reports whether a quorum of the voters that would result from a change is responding right now. A
+// member being promoted must respond itself; if it does not, another non-voter may be available.
+func (r *reconciler) hasQuorumAfter(next replica.ConfigChange, servers []raft.Server) bool {
+	timeout := 2 * r.Timing.LeaderLease
+	if next.Kind == "promoted" && !r.term.VerifyQuorum([]raft.Server{{ID: next.ID, Suffrage: raft.Voter}}, timeout) {
 		return false
 	}
-	return r.leadership.Answered(next.Result(servers), within)
+	return r.term.VerifyQuorum(next.ApplyTo(servers), timeout)
 }

@@ -13,26 +13,26 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// removal is what an administrator has asked this node, the Raft leader, to do with a member.
+// removal is an administrator's request to the leader to remove a member.
 type removal struct {
-	began time.Time
-	boot  uint64 // the last one to which it applies: who starts a sidecar again wants it back
+	requestedAt time.Time
+	boot        uint64 // last boot count it applies to; restarting a node signals that it should rejoin
 }
 
-// Leave removes this node from Raft's configuration, see raftnode.Node.Leave.
-func (g *Group) Leave(ctx context.Context) error {
+// Leave gracefully removes this node from the Raft configuration. See raftnode.Node.Leave.
+func (g *Manager) Leave(ctx context.Context) error {
 	g.Self.Leaving.Store(true)
-	g.Links.PingNow()
-	began := time.Now()
-	if err := Poll(ctx, func() bool { return g.mayStop(began) }); err != nil {
+	g.Forwarder.PingNow()
+	start := time.Now()
+	if err := Poll(ctx, func() bool { return g.mayStop(start) }); err != nil {
 		return fmt.Errorf("leave the group: %w; the others will remove this node when it has been gone for a while", err)
 	}
 	return nil
 }
 
-// Poll calls done every pollEvery. It returns when done returns true, or an error when ctx ends.
+// Poll calls done once per pollInterval until it returns true. It returns ctx.Err() if ctx is done first.
 func Poll(ctx context.Context, done func() bool) error {
-	ticker := time.NewTicker(pollEvery)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for !done() {
 		select {
@@ -45,105 +45,104 @@ func Poll(ctx context.Context, done func() bool) error {
 }
 
 const (
-	pollEvery     = 20 * time.Millisecond
-	leaveAnyway   = 2 * time.Second  // without a Raft leader, a node that does not vote leaves after this time
-	leaveLinger   = time.Second      // how long the last voter waits for a sidecar that has disconnected
-	returnLinger  = 10 * time.Second // the same for a member, which has all data and may be restarting
-	removeTimeout = 10 * time.Second // for removing a member at an administrator's request
-	removalLasts  = time.Minute      // how long that member counts as leaving, and then stays an agent
+	pollInterval           = 20 * time.Millisecond
+	leaderlessLeaveTimeout = 2 * time.Second  // a non-voter leaves after this long without a leader
+	proxyReconnectTimeout  = time.Second      // how long the last voter waits for a disconnected proxy
+	memberReconnectTimeout = 10 * time.Second // the same for a member, which has all the data and may be restarting
+	removeTimeout          = 10 * time.Second // for removing a member at an administrator's request
+	removalTTL             = time.Minute      // how long that member counts as leaving, and so stays a proxy
 )
 
-// mayStop reports whether this node can end. The group first removes a member, which makes it an
-// agent. There are two exceptions: the last voter, and a member without a vote while there is no
-// Raft leader. An agent can end when the leader knows that it leaves. Otherwise the leader could
-// make it a spare.
-func (g *Group) mayStop(began time.Time) bool {
-	answered, asked := g.Peers.LeaderAnswer()
-	m := g.Replica.Member()
+// mayStop reports whether this leaving node can exit. A member normally waits until the cluster has removed it, which
+// makes it a proxy. The exceptions are the last voter, and a non-voter while there is no leader. A proxy can exit
+// once the leader knows that it is leaving; before that, the leader might add it as a non-voter.
+func (g *Manager) mayStop(start time.Time) bool {
+	respondedAt, sentAt := g.Peers.LastPong()
+	m := g.Replica.Instance()
 	if m == nil {
-		isRestarting := g.Dir.Membership().IsMember() // raft, on a member
-		return !isRestarting && (g.Links.IsLeaderless() || asked.After(began))
+		isRestarting := g.Dir.Membership().IsMember() // a member that is restarting raft
+		return !isRestarting && (g.Forwarder.IsLeaderless() || sentAt.After(start))
 	}
-	if !m.MayVote() && g.Links.IsLeaderless() {
-		return time.Since(answered) > leaveAnyway // the next Raft leader removes a spare that has left
+	if !m.MayVote() && g.Forwarder.IsLeaderless() {
+		return time.Since(respondedAt) > leaderlessLeaveTimeout // the next leader will remove this non-voter
 	}
 	c, index := m.Configuration()
 	return index <= m.Committed() && replica.CountVoters(c) == 1 && m.IsRaftLeader() &&
-		g.Peers.EndUnless(func() bool { return g.successors(c) }) && g.haveAgentsHeard()
+		g.Peers.DissolveUnless(func() bool { return g.hasRemainingNodes(c) }) && g.proxiesNotified()
 }
 
-// haveAgentsHeard reports whether all connected agents know that the group has ended. They ping every
-// forward.PingEvery.
-func (g *Group) haveAgentsHeard() bool {
-	if g.ended.IsZero() {
-		g.ended = time.Now()
+// proxiesNotified reports whether all connected proxies have learned from their regular pings that the cluster is
+// dissolved. It stops waiting for them after proxyReconnectTimeout.
+func (g *Manager) proxiesNotified() bool {
+	if g.dissolvedAt.IsZero() {
+		g.dissolvedAt = time.Now()
 	}
-	if time.Since(g.ended) >= leaveLinger {
+	if time.Since(g.dissolvedAt) >= proxyReconnectTimeout {
 		return true
 	}
 	for _, p := range g.Peers.All() {
-		if p.Conn.Open > 0 && !p.Conn.Pinged.After(g.ended) {
+		if p.Conn.Open > 0 && !p.Conn.LastPing.After(g.dissolvedAt) {
 			return false
 		}
 	}
 	return true
 }
 
-// successors reports whether another connected sidecar could become a voter, or is still leaving. It
-// also counts one that was connected lately: it may reconnect to learn of its removal.
-func (g *Group) successors(c raft.Configuration) bool {
+// hasRemainingNodes reports whether another connected node could become a voter or is still leaving. Recently
+// connected nodes count too, because they may reconnect to learn of their removal.
+func (g *Manager) hasRemainingNodes(c raft.Configuration) bool {
 	for id, p := range g.Peers.All() {
-		linger, isMember := leaveLinger, replica.Contains(c, raft.ServerID(id))
+		linger, isMember := proxyReconnectTimeout, replica.Contains(c, raft.ServerID(id))
 		if isMember {
-			linger = returnLinger
+			linger = memberReconnectTimeout
 		}
-		if (p.Conn.Open > 0 || time.Since(p.Conn.Pinged) < linger) && (p.Conn.Leaving || isMember || !p.Conn.About.Agent) {
+		if (p.Conn.Open > 0 || time.Since(p.Conn.LastPing) < linger) && (p.Conn.Leaving || isMember || !p.Conn.Meta.Proxy) {
 			return true
 		}
 	}
 	return false
 }
 
-// isRemoved reports whether an administrator has asked to remove a member within removalLasts, and it has not
-// been started again since.
-func (g *Group) isRemoved(id string) bool {
+// isRemoved reports whether an administrator requested a member's removal within the last removalTTL, and the member
+// has not restarted since.
+func (g *Manager) isRemoved(id string) bool {
 	v, ok := g.removals.Load(id)
 	if !ok {
 		return false
 	}
-	asked := v.(removal)
-	return time.Since(asked.began) < removalLasts && g.Peers.Get(id).Life.Boot <= asked.boot
+	req := v.(removal)
+	return time.Since(req.requestedAt) < removalTTL && g.Peers.Get(id).Incarnation.BootCount <= req.boot
 }
 
-// The errors of Remove beside *Error. Sidecars of other releases compare these texts.
+// Errors that Remove returns in addition to [replica.Error]. The strings are part of the peer protocol: nodes running
+// other releases compare them.
 const (
-	ErrNoSuchMember forward.RefusedError = "no_such_member"
-	ErrIsAgent      forward.RefusedError = "not_a_member"
-	ErrLastVoter    forward.RefusedError = "last_voter"
-	ErrNoMajority   forward.RefusedError = "no_majority_left"
+	ErrNoSuchMember    forward.RejectedError = "no_such_member"
+	ErrNotMember       forward.RejectedError = "not_a_member"
+	ErrLastVoter       forward.RejectedError = "last_voter"
+	ErrWouldLoseQuorum forward.RejectedError = "no_majority_left"
 )
 
-// Remove removes a member from Raft's configuration, through the Raft leader, see
-// raftnode.Node.RemoveMember.
-func (g *Group) Remove(ctx context.Context, id string) error {
-	for begun := false; ; {
+// Remove asks the leader to remove a member from the Raft configuration. See raftnode.Node.RemoveMember.
+func (g *Manager) Remove(ctx context.Context, id string) error {
+	for maybeApplied := false; ; {
 		changed := g.Peers.LeaderChange.Wait()
 		err := g.removeOnce(ctx, id)
-		refused, isRefused := errors.AsType[forward.RefusedError](err)
+		rejection, isRejected := errors.AsType[forward.RejectedError](err)
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, replica.ErrNotApplied):
-			begun = true
-		case begun && (refused == ErrNoSuchMember || refused == ErrIsAgent):
-			return nil // an earlier try removed it
-		case isRefused && !begun:
-			return refused
+			maybeApplied = true
+		case maybeApplied && (rejection == ErrNoSuchMember || rejection == ErrNotMember):
+			return nil // an earlier attempt removed it
+		case isRejected && !maybeApplied:
+			return rejection
 		}
 		if replica.AwaitRetry(ctx, g.closing, changed) == nil {
 			continue
 		}
-		if begun {
+		if maybeApplied {
 			return &replica.Error{Code: replica.OutcomeUnknown,
 				Detail: "the member may or may not have been removed; see GET /v1/cluster, and repeat the call", Err: err}
 		}
@@ -152,55 +151,55 @@ func (g *Group) Remove(ctx context.Context, id string) error {
 	}
 }
 
-// removeOnce asks the Raft leader to remove a member. An error wraps replica.ErrNotApplied, or the
-// outcome is unknown.
-func (g *Group) removeOnce(ctx context.Context, id string) error {
+// removeOnce makes one attempt to have the leader remove a member. If the error does not wrap replica.ErrNotApplied,
+// the outcome is unknown.
+func (g *Manager) removeOnce(ctx context.Context, id string) error {
 	if g.Replica.Leading() != nil {
-		return g.RemoveHere(ctx, id)
+		return g.RemoveAsLeader(ctx, id)
 	}
-	l, err := g.Links.Conn()
+	conn, err := g.Forwarder.Conn()
 	if err != nil {
 		return err
 	}
-	return l.Remove(ctx, id)
+	return conn.Remove(ctx, id)
 }
 
-// RemoveHere removes a member for another sidecar, which has asked this node, the Raft leader. It waits
-// until the reconciler has done that. An error wraps replica.ErrNotApplied, or the outcome is unknown.
-// Then the reconciler begins nothing more for this call.
-func (g *Group) RemoveHere(ctx context.Context, id string) error {
+// RemoveAsLeader handles a removal request on the leader and waits until the reconciler has removed the member. If
+// the error does not wrap replica.ErrNotApplied, the outcome is unknown. After an error, the reconciler starts no
+// further changes for this request.
+func (g *Manager) RemoveAsLeader(ctx context.Context, id string) error {
 	l := g.Replica.Leading()
 	if l == nil {
 		return replica.ErrNotLeader
 	}
-	if err := g.check(l, id); err != nil {
+	if err := g.checkRemovable(l, id); err != nil {
 		return err
 	}
 	g.Log.Info("removing a member at an administrator's request", "id", id, "name", g.Peers.NameOf(id))
-	asked, removed := removal{time.Now(), math.MaxUint64}, false
-	g.removals.Store(id, asked)
+	req, removed := removal{time.Now(), math.MaxUint64}, false
+	g.removals.Store(id, req)
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	err := Poll(ctx, func() bool {
-		c, index := l.Member.Configuration()
-		removed = l.Current() && !replica.Contains(c, raft.ServerID(id)) && index <= l.Member.Committed()
-		return removed || !l.Current()
+		c, index := l.Instance.Configuration()
+		removed = l.IsCurrent() && !replica.Contains(c, raft.ServerID(id)) && index <= l.Instance.Committed()
+		return removed || !l.IsCurrent()
 	})
 	if err != nil || !removed {
-		g.removals.CompareAndDelete(id, asked) // another call may have begun later
+		g.removals.CompareAndDelete(id, req) // leave a later request in place
 		return errors.New("the member may or may not have been removed")
 	}
-	g.removals.CompareAndSwap(id, asked, removal{asked.began, g.Peers.Get(id).Life.Boot})
+	g.removals.CompareAndSwap(id, req, removal{req.requestedAt, g.Peers.Get(id).Incarnation.BootCount})
 	return nil
 }
 
-// check returns why a member cannot be removed; nil if it can.
-func (g *Group) check(l *replica.Leadership, id string) error {
-	c, _ := l.Member.Configuration()
+// checkRemovable returns an error if a member cannot be removed.
+func (g *Manager) checkRemovable(l *replica.LeaderTerm, id string) error {
+	c, _ := l.Instance.Configuration()
 	i := slices.IndexFunc(c.Servers, func(s raft.Server) bool { return string(s.ID) == id })
 	if i < 0 {
-		if p := g.Peers.Get(id); p.IsPresent() {
-			return ErrIsAgent
+		if p := g.Peers.Get(id); p.IsRecentlyConnected() {
+			return ErrNotMember
 		}
 		return ErrNoSuchMember
 	}
@@ -210,12 +209,12 @@ func (g *Group) check(l *replica.Leadership, id string) error {
 	if replica.CountVoters(c) == 1 {
 		return ErrLastVoter
 	}
-	rest := replica.Change{Kind: "removed", ID: raft.ServerID(id)}.Result(c.Servers)
-	if !l.Answered(rest, 2*g.Timing.LeaderLease) {
-		if !l.Current() {
+	rest := replica.ConfigChange{Kind: "removed", ID: raft.ServerID(id)}.ApplyTo(c.Servers)
+	if !l.VerifyQuorum(rest, 2*g.Timing.LeaderLease) {
+		if !l.IsCurrent() {
 			return replica.ErrNotLeader // the voters have another leader
 		}
-		return ErrNoMajority
+		return ErrWouldLoseQuorum
 	}
 	return nil
 }

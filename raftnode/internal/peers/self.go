@@ -7,28 +7,28 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// Self is this node: its identity, and the group to which it belongs. All methods are safe for
-// concurrent use.
+// Self describes the local node: its identity and the cluster that it belongs to. All methods are safe for concurrent
+// use.
 type Self struct {
 	ID          string
 	Name        string
-	About       peer.About
-	ClusterName func() string // "" if it has none
-	Instance    string        // drawn at each start
+	Meta        peer.NodeMeta
+	ClusterName func() string // returns "" if the cluster has no name
+	Instance    string        // chosen at random on each start
 	Started     time.Time
 
-	Joined  atomic.Bool // the node belongs to a group
-	Leaving atomic.Bool // the node leaves its group
+	Joined  atomic.Bool // the node belongs to a cluster
+	Leaving atomic.Bool // the node is leaving its cluster
 
-	Founded atomic.Pointer[time.Time] // when this process founded the group with others; nil if it did not
+	BootstrappedAt atomic.Pointer[time.Time] // when this process took part in bootstrapping the cluster; nil if it did not
 
-	address   atomic.Pointer[string]
-	group     atomic.Pointer[group]
-	condition atomic.Pointer[peer.Condition]
+	address atomic.Pointer[string]
+	lineage atomic.Pointer[clusterLineage]
+	status  atomic.Pointer[peer.NodeStatus]
 }
 
-// group is a cluster, and the clusters that it has replaced by recoveries, newest first.
-type group struct {
+// clusterLineage is a cluster ID and the IDs of the clusters that it has replaced through recovery, newest first.
+type clusterLineage struct {
 	cluster  string
 	replaced []string
 }
@@ -44,55 +44,57 @@ func (s *Self) Address() string {
 // SetAddress sets the host:port that peers dial.
 func (s *Self) SetAddress(address string) { s.address.Store(&address) }
 
-// Condition returns what the others should show to an operator.
-func (s *Self) Condition() peer.Condition {
-	if c := s.condition.Load(); c != nil {
+// Status returns the status that this node reports to its peers, which show it to operators.
+func (s *Self) Status() peer.NodeStatus {
+	if c := s.status.Load(); c != nil {
 		return *c
 	}
-	return peer.Condition{}
+	return peer.NodeStatus{}
 }
 
-// Change changes the condition with f, which may run more than once. It reports whether that made a
-// difference.
-func (s *Self) Change(f func(*peer.Condition)) bool {
+// UpdateStatus applies f to the node's status and reports whether the status changed. f may be called more than once.
+func (s *Self) UpdateStatus(f func(*peer.NodeStatus)) bool {
 	for {
-		old, changed := s.condition.Load(), s.Condition()
+		old, changed := s.status.Load(), s.Status()
 		f(&changed)
-		if s.condition.CompareAndSwap(old, &changed) {
-			return old == nil && changed != (peer.Condition{}) || old != nil && *old != changed
+		if s.status.CompareAndSwap(old, &changed) {
+			return old == nil && changed != (peer.NodeStatus{}) || old != nil && *old != changed
 		}
 	}
 }
 
-// BelongTo sets the cluster of this node, and the clusters that this one has replaced by recoveries.
-// Every node sends them in its hello, so that a member of a replaced cluster stops when it meets any
-// node of this one.
-func (s *Self) BelongTo(cluster string, replaced []string) { s.group.Store(&group{cluster, replaced}) }
+// SetCluster sets this node's cluster ID and the IDs of the clusters that it has replaced through recovery. Every
+// node sends both in its hello, so a member of a replaced cluster stops as soon as it contacts any node of the new
+// one.
+func (s *Self) SetCluster(cluster string, replaced []string) {
+	s.lineage.Store(&clusterLineage{cluster, replaced})
+}
 
-// now returns the group of this node; the zero group if it has none.
-func (s *Self) now() group {
-	if g := s.group.Load(); g != nil {
+// loadLineage returns this node's cluster lineage, or the zero value if it has no cluster.
+func (s *Self) loadLineage() clusterLineage {
+	if g := s.lineage.Load(); g != nil {
 		return *g
 	}
-	return group{}
+	return clusterLineage{}
 }
 
 // Cluster returns the ID of this node's cluster; empty if it has none.
-func (s *Self) Cluster() string { return s.now().cluster }
+func (s *Self) Cluster() string { return s.loadLineage().cluster }
 
-// Replaced returns the clusters that this node's has replaced by recoveries, newest first.
-func (s *Self) Replaced() []string { return s.now().replaced }
+// Replaced returns the IDs of the clusters that this node's cluster has replaced through recovery, newest first.
+func (s *Self) Replaced() []string { return s.loadLineage().replaced }
 
-// Identity returns what this node tells its peers. life is its progress.
-func (s *Self) Identity(life peer.Life) peer.Identity {
-	life.Instance = s.Instance
-	g := s.now() // read once: a cluster must not name itself as replaced
+// Identity returns the identity that this node presents to its peers. incarnation is the progress of its data
+// directory.
+func (s *Self) Identity(incarnation peer.Incarnation) peer.Identity {
+	incarnation.Instance = s.Instance
+	g := s.loadLineage() // read once: a cluster must not name itself as replaced
 	return peer.Identity{ClusterName: s.ClusterName(), ClusterID: g.cluster, Ancestors: g.replaced,
-		NodeID: s.ID, Name: s.Name, Address: s.Address(), Life: life, About: s.About}
+		NodeID: s.ID, Name: s.Name, Address: s.Address(), Incarnation: incarnation, Meta: s.Meta}
 }
 
-// Describe returns the description of this node for others, with the role agent.
-func (s *Self) Describe() Sidecar {
-	return Sidecar{ID: s.ID, Name: s.Name, Address: s.Address(), Role: Agent, Zone: s.About.Zone, Release: s.About.Release,
-		Ephemeral: s.About.Ephemeral, Level: s.About.Level, Condition: s.Condition()}
+// Describe returns this node's entry for the cluster view, with the role set to Proxy.
+func (s *Self) Describe() Node {
+	return Node{ID: s.ID, Name: s.Name, Address: s.Address(), Role: Proxy, Zone: s.Meta.Zone, Release: s.Meta.Release,
+		Ephemeral: s.Meta.Ephemeral, Level: s.Meta.FeatureLevel, NodeStatus: s.Status()}
 }

@@ -8,21 +8,21 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// An agent turns to the cluster that replaced its own, while it sends hellos.
+// A proxy switches to the cluster that replaced its own while it is sending hellos.
 func TestIdentity_ClusterChanges_IsNeverItsOwnAncestor(t *testing.T) {
 	self := Self{ClusterName: func() string { return "" }}
-	var turning sync.WaitGroup
-	turning.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for range 100_000 {
-			self.BelongTo("old", nil)
-			self.BelongTo("new", []string{"old"})
+			self.SetCluster("old", nil)
+			self.SetCluster("new", []string{"old"})
 		}
 	})
 	for range 100_000 {
-		if i := self.Identity(peer.Life{}); slices.Contains(i.Ancestors, i.ClusterID) {
+		if i := self.Identity(peer.Incarnation{}); slices.Contains(i.Ancestors, i.ClusterID) {
 			t.Errorf("cluster %s has replaced %v", i.ClusterID, i.Ancestors)
 			break
 		}
 	}
-	turning.Wait()
+	wg.Wait()
 }

@@ -10,47 +10,47 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/autopilot"
 )
 
-// Role is what a sidecar does in the group.
+// Role is a node's role in the cluster.
 type Role string
 
 // The roles.
 const (
-	Voter Role = "voter"
-	Spare Role = "spare" // replicates, and can become a voter
-	Agent Role = "agent" // has no replica
+	Voter    Role = "voter"
+	NonVoter Role = "spare" // replicates the log and can be promoted
+	Proxy    Role = "agent" // has no replica
 )
 
-// Verdict says whether a member does its work, as the Raft leader judges it. Every other part reads it here.
-type Verdict string
+// HealthStatus is the leader's assessment of a member. All other components take a member's health from here.
+type HealthStatus string
 
-// The verdicts.
+// The health statuses.
 const (
-	Well   Verdict = ""       // it does, or it is an agent
-	Silent Verdict = "silent" // the leader does not hear from it directly
-	Behind Verdict = "behind" // the leader does, but it has not received or applied recent entries
+	Healthy     HealthStatus = ""       // replicating normally, or a proxy
+	Unreachable HealthStatus = "silent" // the leader has no direct contact with it
+	Lagging     HealthStatus = "behind" // reachable, but has not received or applied recent entries
 )
 
-// View is the group as seen by its Raft leader: all sidecars, members and agents. The leader sends
-// it with its answers to pings, so every sidecar has it. GET /v1/cluster shows it.
+// View is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its responses
+// to pings, so every node has a copy. GET /v1/cluster shows it.
 type View struct {
-	Cluster string    `json:"cluster"`
-	Term    uint64    `json:"term"`
-	Index   uint64    `json:"index"` // of Raft's configuration
-	Leader  string    `json:"leader"`
-	MinTTL  int64     `json:"min_ttl,omitempty"` // that the timing of the Raft leader allows, in nanoseconds
-	Level   uint32    `json:"level"`             // the group's feature level
-	Full    string    `json:"full,omitempty"`    // the limit of the group at which new leases are refused; "" if there is room
-	Nodes   []Sidecar `json:"nodes"`
-	Run     peer.Run  `json:"run"`
+	Cluster string     `json:"cluster"`
+	Term    uint64     `json:"term"`
+	Index   uint64     `json:"index"` // index of the Raft configuration
+	Leader  string     `json:"leader"`
+	MinTTL  int64      `json:"min_ttl,omitempty"` // shortest TTL that the leader's timing allows, in nanoseconds
+	Level   uint32     `json:"level"`             // the cluster's feature level
+	Full    string     `json:"full,omitempty"`    // the limit that is causing new leases to be rejected, or ""
+	Nodes   []Node     `json:"nodes"`
+	Epoch   peer.Epoch `json:"run"`
 
-	Upgrade autopilot.Upgrade `json:"upgrade,omitzero"` // a new Raft leader goes on from there
+	Upgrade autopilot.Upgrade `json:"upgrade,omitzero"` // lets a new leader resume the waiting period
 
-	Replaced []string `json:"replaced,omitempty"` // clusters that this one has replaced by recoveries, newest first
-	Version  uint64   `json:"version"`            // identifies the content; Seal sets it
+	Replaced []string `json:"replaced,omitempty"` // clusters that this one has replaced through recovery, newest first
+	Version  uint64   `json:"version"`            // hash of the content, set by Seal
 }
 
-// Sidecar is one sidecar of a view.
-type Sidecar struct {
+// Node describes one node in a View.
+type Node struct {
 	ID        string `json:"id"`
 	Name      string `json:"name"`
 	Address   string `json:"address"`
@@ -58,16 +58,16 @@ type Sidecar struct {
 	Zone      string `json:"zone,omitempty"`
 	Release   string `json:"release,omitempty"`
 	Ephemeral bool   `json:"ephemeral,omitempty"`
-	Level     uint32 `json:"level"`         // the highest feature level that it knows
-	Via       string `json:"via,omitempty"` // name of the member through which it reaches the Raft leader; "": directly
+	Level     uint32 `json:"level"`         // the highest feature level that it supports
+	Via       string `json:"via,omitempty"` // name of the member that relays it to the leader; "" if direct
 
-	Verdict Verdict `json:"verdict,omitempty"`
-	Losses  int     `json:"losses,omitempty"` // how often the leader has lost it lately; 0: seldom
-	peer.Condition
+	Health HealthStatus `json:"verdict,omitempty"`
+	Flaps  int          `json:"losses,omitempty"` // recent losses of contact with the leader; 0 if there were few
+	peer.NodeStatus
 }
 
-// Get returns a sidecar; the zero Sidecar if the view has none with this ID, or if there is no view.
-func (v *View) Get(id string) Sidecar {
+// Get returns the node with the given ID. It returns the zero Node if there is no such node or v is nil.
+func (v *View) Get(id string) Node {
 	if v != nil {
 		for _, s := range v.Nodes {
 			if s.ID == id {
@@ -75,26 +75,26 @@ func (v *View) Get(id string) Sidecar {
 			}
 		}
 	}
-	return Sidecar{}
+	return Node{}
 }
 
-// Judge returns the verdict about a sidecar. Without a view, all are well.
-func (v *View) Judge(id string) Verdict { return v.Get(id).Verdict }
+// HealthOf returns a node's health status. If v is nil, every node is Healthy.
+func (v *View) HealthOf(id string) HealthStatus { return v.Get(id).Health }
 
 // HasMember reports whether Raft's configuration lists a node.
 func (v *View) HasMember(id string) bool {
 	role := v.Get(id).Role
-	return role == Voter || role == Spare
+	return role == Voter || role == NonVoter
 }
 
-// AreMembersEphemeral reports whether no member has a disk that outlives it.
+// AreMembersEphemeral reports whether no member has a persistent disk.
 func (v *View) AreMembersEphemeral() bool {
-	return !slices.ContainsFunc(v.Nodes, func(s Sidecar) bool { return s.Role != Agent && !s.Ephemeral })
+	return !slices.ContainsFunc(v.Nodes, func(s Node) bool { return s.Role != Proxy && !s.Ephemeral })
 }
 
 // Seal sorts the nodes and sets the version. Do not change the view afterwards.
 func (v *View) Seal() {
-	slices.SortFunc(v.Nodes, func(a, b Sidecar) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(v.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	v.Version = 0
 	h := fnv.New64a()
 	_ = json.NewEncoder(h).Encode(v) // never fails: the view has only strings and numbers

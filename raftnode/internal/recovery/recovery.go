@@ -15,93 +15,92 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Recovered is the result of a recovery.
-type Recovered struct {
-	ClusterID string      // the new one
-	Replaced  string      // the cluster ID before
-	Token     lease.Token // all later fencing tokens are greater; 0 if the group never granted one
+// Result is the result of a recovery.
+type Result struct {
+	ClusterID string      // the new cluster ID
+	Replaced  string      // the previous cluster ID
+	Token     lease.Token // all future fencing tokens are greater; 0 if the cluster never granted one
 }
 
-// Run turns the data directory of a stopped node into a group of one, after its group has lost
-// most of its voters for good. It calls ask with a description of the directory. If ask returns an
-// error, nothing changes. It also calls ask for a directory that it refuses: see [Survivor]. If a
-// recovery was interrupted, Run calls ask and continues where that recovery stopped. release is the
-// version of this build.
+// Run turns the data directory of a stopped node into a single-node cluster, after its cluster has permanently lost
+// quorum. It first calls confirm with a description of the directory, and changes nothing if confirm returns an
+// error. It calls confirm even for a directory that cannot be recovered; see [Source]. If an earlier recovery was
+// interrupted, Run calls confirm and then resumes it. release is the version of this build.
 //
-// All entries of the log count as committed. Entries that the lost majority committed and that this
-// directory lacks are lost. Among several survivors, choose the one with the highest Term, then the
-// highest Index: it has the most entries.
+// All entries in the log are treated as committed. Entries that the lost quorum committed but that this directory
+// does not have are lost. If several nodes survived, choose the one with the highest Term and then the highest Index,
+// because it has the most entries.
 //
-// The directory gets a new cluster ID, so that the members of the old group are refused. A single
-// write adds a configuration of this node alone to its log. If the group ever had a Raft leader,
-// the write also adds a command that raises fencing tokens above all that the old group granted.
-// Leases keep their remaining time, because cluster time has stood still.
-func Run(dir, release string, ask func(Survivor) error) (Recovered, error) {
-	var failed error
-	d, err := store.OpenOffline(dir, store.Options{Fatal: func(err error) { failed = err }, Release: release})
+// The directory gets a new cluster ID, so that members of the old cluster are rejected. A single write appends a
+// configuration containing only this node. If the cluster ever had a leader, the same write appends a command that
+// raises fencing tokens above any that the old cluster granted. Leases keep their remaining time, because cluster
+// time does not advance without a leader.
+func Run(dir, release string, confirm func(Source) error) (Result, error) {
+	var fatalErr error
+	d, err := store.OpenOffline(dir, store.Options{Fatal: func(err error) { fatalErr = err }, Release: release})
 	if err != nil {
-		return Recovered{}, err
+		return Result{}, err
 	}
-	done, err := recoverDir(d, ask)
-	if failed != nil {
-		err = failed // the first error
+	result, err := recoverDir(d, confirm)
+	if fatalErr != nil {
+		err = fatalErr // the first error
 	}
-	return done, errors.Join(err, d.Close())
+	return result, errors.Join(err, d.Close())
 }
 
-func recoverDir(d *store.Dir, ask func(Survivor) error) (Recovered, error) {
+func recoverDir(d *store.Dir, confirm func(Source) error) (Result, error) {
 	p, err := Replay(d)
 	if err != nil {
-		return Recovered{}, err
+		return Result{}, err
 	}
-	s := p.survivor(d)
+	s := p.describeSource(d)
 	r := recoveryEntries{id: s.ID, now: time.Now()}
-	if s.Refusal = s.recoverable(); s.Refusal == nil {
-		s.Refusal = r.prepare(p)
+	if s.Err = s.checkRecoverable(); s.Err == nil {
+		s.Err = r.prepare(p)
 	}
-	if err := cmp.Or(ask(s), s.Refusal); err != nil {
-		return Recovered{}, err
+	if err := cmp.Or(confirm(s), s.Err); err != nil {
+		return Result{}, err
 	}
-	done := Recovered{Replaced: s.ClusterID, Token: s.Token} // an interrupted recovery may have added its entries
-	done.ClusterID, err = d.Recover(newClusterID(s.ID), func(term, index uint64) []*raft.Log {
-		done.Token = r.floor
+	result := Result{Replaced: s.ClusterID, Token: s.Token} // an interrupted recovery may have added its entries
+	result.ClusterID, err = d.Recover(newClusterID(s.ID), func(term, index uint64) []*raft.Log {
+		result.Token = r.minToken
 		return r.entries(term, index)
 	})
-	return done, err
+	return result, err
 }
 
-// Survivor describes the data directory of a stopped node, so that an operator can compare several.
-type Survivor struct {
-	Dir       string
-	ID        string
-	ClusterID string
-	Replaced  []string // cluster IDs from before earlier recoveries, newest first
-	By        string   // the cluster that replaced this one by a recovery, if this node knows it
-	Other     string   // the cluster of another group that ran in the place of this one when the node last looked
+// Source describes the data directory of a stopped node, so that an operator can choose which one to recover from.
+type Source struct {
+	Dir          string
+	ID           string
+	ClusterID    string
+	Replaced     []string // cluster IDs from before earlier recoveries, newest first
+	ReplacedBy   string   // the cluster that replaced this one through recovery, if known
+	OtherCluster string   // a foreign cluster that was running instead of this one at the node's last check
 
-	Term, Index uint64          // of the last entry; compare survivors by them
-	Written     time.Time       // when the Raft leader wrote that entry; zero if unknown
-	Members     []peers.Sidecar // of the newest configuration in the log: ID, Role, and Name and Address where last known
+	Term, Index uint64       // position of the last entry; compare sources by these
+	Written     time.Time    // when the Raft leader wrote that entry; zero if unknown
+	Members     []peers.Node // the latest configuration in the log, with ID, Role and the last known Name and Address
 
 	Counts lease.Counts
-	Token  lease.Token // the last one granted, as far as this directory knows
+	Token  lease.Token // the last token granted, according to this directory
 
 	Unfinished bool  // a recovery of this directory was interrupted
-	Refusal    error // why this directory cannot be recovered; nil if it can
+	Err        error // why this directory cannot be recovered; nil if it can
 }
 
-// Log is the result of replaying the log of a directory.
-type Log struct {
+// ReplayResult is the result of replaying a data directory's log.
+type ReplayResult struct {
 	State       *lease.State // after the last entry
 	term, index uint64       // of the last entry
 	conf        raft.Configuration
 	written     time.Time
 }
 
-// Replay applies the newest snapshot of a directory and all log entries after it. It returns an
-// error for the first damaged entry.
-func Replay(d *store.Dir) (*Log, error) {
-	p := &Log{State: lease.New()}
+// Replay restores a directory's newest snapshot and applies all later log entries. It returns an error at the first
+// corrupt entry.
+func Replay(d *store.Dir) (*ReplayResult, error) {
+	p := &ReplayResult{State: lease.New()}
 	if err := p.restore(d); err != nil {
 		return nil, err
 	}
@@ -123,13 +122,13 @@ func Replay(d *store.Dir) (*Log, error) {
 			return nil, err
 		}
 	}
-	if err := p.State.Check(); err != nil {
+	if err := p.State.CheckInvariants(); err != nil {
 		return nil, fmt.Errorf("%s: the log leads to an invalid state (%w): use another survivor", d.Path(), err)
 	}
 	return p, nil
 }
 
-func (p *Log) restore(d *store.Dir) error {
+func (p *ReplayResult) restore(d *store.Dir) error {
 	snapshots, err := d.Snapshots()
 	if err != nil {
 		return err
@@ -150,7 +149,7 @@ func (p *Log) restore(d *store.Dir) error {
 	return nil
 }
 
-func (p *Log) apply(l *raft.Log) error {
+func (p *ReplayResult) apply(l *raft.Log) error {
 	switch l.Type {
 	case raft.LogCommand:
 		entry, err := lease.DecodeEntry(l.Data)
@@ -165,14 +164,14 @@ func (p *Log) apply(l *raft.Log) error {
 	return nil
 }
 
-func (p *Log) survivor(d *store.Dir) Survivor {
+func (p *ReplayResult) describeSource(d *store.Dir) Source {
 	m := d.Membership()
-	s := Survivor{Dir: d.Path(), ID: d.NodeID(), ClusterID: m.ClusterID, Replaced: m.Replaced, By: m.ReplacedBy,
-		Other: m.OtherGroup, Term: p.term, Index: p.index, Written: p.written, Counts: p.State.Counts(),
+	s := Source{Dir: d.Path(), ID: d.NodeID(), ClusterID: m.ClusterID, Replaced: m.Replaced, ReplacedBy: m.ReplacedBy,
+		OtherCluster: m.OtherCluster, Term: p.term, Index: p.index, Written: p.written, Counts: p.State.Counts(),
 		Token: p.State.LastToken(), Unfinished: m.Recovering != nil}
 	known := d.Peers()
 	for _, server := range p.conf.Servers {
-		member := peers.Sidecar{ID: string(server.ID), Role: peers.Spare}
+		member := peers.Node{ID: string(server.ID), Role: peers.NonVoter}
 		if server.Suffrage == raft.Voter {
 			member.Role = peers.Voter
 		}
@@ -183,14 +182,14 @@ func (p *Log) survivor(d *store.Dir) Survivor {
 	return s
 }
 
-// recoverable returns an error if there is nothing to recover.
-func (s *Survivor) recoverable() error {
+// checkRecoverable returns an error if the directory cannot or need not be recovered.
+func (s *Source) checkRecoverable() error {
 	switch {
 	case s.ClusterID == "":
 		return fmt.Errorf("%s belongs to no cluster yet, so there is nothing to recover: start it, or move it away", s.Dir)
-	case s.By != "":
+	case s.ReplacedBy != "":
 		return fmt.Errorf(
-			"cluster %s, to which %s belongs, has been recovered already, as cluster %s: a second group would grant the same locks. Move this directory away and start again: this node then joins that one; if all of that one's disks are lost too, start every node on an empty directory", s.ClusterID, s.Dir, s.By)
+			"cluster %s, to which %s belongs, has been recovered already, as cluster %s: a second group would grant the same locks. Move this directory away and start again: this node then joins that one; if all of that one's disks are lost too, start every node on an empty directory", s.ClusterID, s.Dir, s.ReplacedBy)
 	case s.Index == 0:
 		return fmt.Errorf("%s has no log, for this sidecar was an agent of cluster %s: recover the directory of a member",
 			s.Dir, s.ClusterID)
@@ -202,32 +201,32 @@ func (s *Survivor) recoverable() error {
 
 // recoveryEntries builds the entries that a recovery adds to the log.
 type recoveryEntries struct {
-	id    string
-	now   time.Time
-	floor lease.Token // 0: the group never had a Raft leader
+	id       string
+	now      time.Time
+	minToken lease.Token // 0 if the cluster never had a leader
 }
 
-// tokenLeap is added to the last token if the clock is behind the tokens. The lost members cannot
-// have granted more. A correct clock is far above the tokens, which begin at the microseconds of
-// the group's first day and rise by one with each grant.
-const tokenLeap = 1 << 32
+// tokenSafetyMargin is added to the last token if the wall clock is behind the tokens. The lost members cannot have
+// granted that many more. A correct clock is far ahead of the tokens, which start at the cluster's creation time in
+// microseconds and increase by one per grant.
+const tokenSafetyMargin = 1 << 32
 
-// prepare sets the token of the new entries, and checks that the state machine applies them.
-func (r *recoveryEntries) prepare(p *Log) error {
+// prepare chooses the new minimum token and checks that the state machine accepts it.
+func (r *recoveryEntries) prepare(p *ReplayResult) error {
 	if err := replica.CheckWallClock(r.now); err != nil {
 		return err
 	}
-	if _, booted := p.State.Settings(); !booted {
+	if _, configured := p.State.Settings(); !configured {
 		return nil
 	}
-	r.floor = lease.Token(r.now.UnixMicro())
-	if last := p.State.LastToken(); r.floor <= last {
-		r.floor = last + tokenLeap
+	r.minToken = lease.Token(r.now.UnixMicro())
+	if last := p.State.LastToken(); r.minToken <= last {
+		r.minToken = last + tokenSafetyMargin
 	}
 	term, index := p.term+1, p.index+2
 	results, _ := p.State.Apply(index, term, r.tokenEntry(term))
-	if len(results) != 1 || results[0].Code != lease.OK || p.State.LastToken() != r.floor {
-		return fmt.Errorf("fencing tokens cannot be raised to %d (%+v): the clock says %s; set it right", r.floor, results,
+	if len(results) != 1 || results[0].Code != lease.OK || p.State.LastToken() != r.minToken {
+		return fmt.Errorf("fencing tokens cannot be raised to %d (%+v): the clock says %s; set it right", r.minToken, results,
 			r.now.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -236,7 +235,7 @@ func (r *recoveryEntries) prepare(p *Log) error {
 // tokenEntry returns the entry that raises tokens. It does not advance cluster time.
 func (r *recoveryEntries) tokenEntry(term uint64) lease.Entry {
 	return lease.Entry{Term: term, Wall: r.now.UnixMicro(),
-		Commands: []lease.Command{{Op: lease.OpConfigure, MinToken: r.floor}}}
+		Commands: []lease.Command{{Op: lease.OpConfigure, MinToken: r.minToken}}}
 }
 
 func (r *recoveryEntries) entries(term, index uint64) []*raft.Log {
@@ -244,7 +243,7 @@ func (r *recoveryEntries) entries(term, index uint64) []*raft.Log {
 		Suffrage: raft.Voter}}}
 	logs := []*raft.Log{{Index: index, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(alone),
 		AppendedAt: r.now}}
-	if r.floor != 0 {
+	if r.minToken != 0 {
 		raise := r.tokenEntry(term)
 		logs = append(logs, &raft.Log{Index: index + 1, Term: term, Type: raft.LogCommand,
 			Data: lease.AppendEntry(nil, &raise), AppendedAt: r.now})
@@ -252,9 +251,9 @@ func (r *recoveryEntries) entries(term, index uint64) []*raft.Log {
 	return logs
 }
 
-// newClusterID returns a random cluster ID for a group that is recovered from the directory of a
-// node. It ends with the ID of the node, by which IsFrom recognizes it.
+// newClusterID returns a random ID for a cluster that is recovered from the given node's directory. The node ID is
+// its suffix, which is how IsFrom recognizes it.
 func newClusterID(node string) string { return rand.Text() + "-" + node }
 
-// IsFrom reports whether newClusterID made the cluster ID for this node.
+// IsFrom reports whether the cluster was recovered from the given node's directory.
 func IsFrom(cluster, node string) bool { return strings.HasSuffix(cluster, "-"+node) }

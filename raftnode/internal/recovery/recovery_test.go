@@ -11,8 +11,8 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// lostMajority makes the data directory of a member of three whose group has granted nothing.
-func lostMajority(t *testing.T) (dir string) {
+// newQuorumLostDir creates the data directory of one member of a three-node cluster that has never granted a lock.
+func newQuorumLostDir(t *testing.T) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	d := open(t, store.Open, dir)
@@ -26,7 +26,7 @@ func lostMajority(t *testing.T) (dir string) {
 	must(t, stable.SetUint64([]byte("CurrentTerm"), 2), logs.StoreLogs([]*raft.Log{
 		{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(three)},
 		{Index: 2, Term: 2, Type: raft.LogCommand, Data: lease.AppendEntry(nil, &boot)},
-	}), d.SetJoined("old"), d.Update(func(m *store.Membership) { m.Logged, m.Grown = true, true }), d.Close())
+	}), d.SetJoined("old"), d.UpdateMembership(func(m *store.Membership) { m.LogInitialized, m.HadPeers = true, true }), d.Close())
 	return dir
 }
 
@@ -46,34 +46,34 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// A crash interrupts a recovery after it has written its entries. The second try adds none.
-func TestRun_InterruptedBefore_NamesTokenInLog(t *testing.T) {
-	dir := lostMajority(t)
+// A crash interrupts a recovery after it has written its entries. The second attempt must not add any more.
+func TestRun_Resumed_ReportsTokenFromLog(t *testing.T) {
+	dir := newQuorumLostDir(t)
 	file := filepath.Join(dir, "membership.json")
 	d := open(t, store.OpenOffline, dir)
 	log, err := Replay(d)
 	must(t, err)
 	first := recoveryEntries{id: d.NodeID(), now: time.Now()}
 	must(t, first.prepare(log))
-	var begun []byte
+	var midRecovery []byte
 	_, err = d.Recover("new", func(term, index uint64) []*raft.Log {
-		begun, err = os.ReadFile(file)
+		midRecovery, err = os.ReadFile(file)
 		return first.entries(term, index)
 	})
-	must(t, err, d.Close(), os.WriteFile(file, begun, 0o600))
+	must(t, err, d.Close(), os.WriteFile(file, midRecovery, 0o600))
 
-	var s Survivor
-	done, err := Run(dir, "test", func(found Survivor) error { s = found; return nil })
+	var s Source
+	result, err := Run(dir, "test", func(found Source) error { s = found; return nil })
 	must(t, err)
 	d = open(t, store.OpenOffline, dir)
 	log, err = Replay(d)
 	must(t, err, d.Close())
-	if last := log.State.LastToken(); !s.Unfinished || done.Token != last || last != first.floor {
-		t.Errorf("tokens are to be above %d, and the last one is %d; unfinished: %v", done.Token, last, s.Unfinished)
+	if last := log.State.LastToken(); !s.Unfinished || result.Token != last || last != first.minToken {
+		t.Errorf("tokens are to be above %d, and the last one is %d; unfinished: %v", result.Token, last, s.Unfinished)
 	}
 }
 
-func TestNewClusterID_NodeRecovered_IsNamed(t *testing.T) {
+func TestNewClusterID_IdentifiesSourceNode(t *testing.T) {
 	id := newClusterID("n_a")
 	if !IsFrom(id, "n_a") || IsFrom(id, "n_b") || IsFrom("", "n_a") || id == newClusterID("n_a") {
 		t.Errorf("%s does not name its node alone, or is not random", id)

@@ -7,89 +7,88 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// Clock is the only source of time that leases depend on. Only the difference of two readings on
-// one machine has a meaning. It is right within 0.1 %.
+// Clock is the only time source that leases depend on. Only the difference between two readings on the same machine
+// is meaningful, and it is accurate to within 0.1%.
 type Clock interface {
-	// Steady does not count suspended time. Where the system has such a clock, NTP does not slew it.
-	// The Raft leader stamps cluster time with it, so it must never run fast.
-	Steady() time.Duration
-	// Boot also counts suspended time. Otherwise it is like Steady. Safe deadlines depend on it, so
-	// it must never run slow.
+	// Monotonic returns a reading that excludes time spent suspended and, where the system supports it, is not slewed
+	// by NTP. The leader derives cluster time from it, so it must never run fast.
+	Monotonic() time.Duration
+	// Boot is like Monotonic but includes time spent suspended. Safe deadlines depend on it, so it must never run
+	// slow.
 	Boot() time.Duration
 }
 
-// stamper makes cluster time for one term of one Raft leader. It is safe for concurrent use.
-type stamper struct {
-	clock Clock
-	mu    sync.Mutex
-	ahead time.Duration // cluster time less that of the clock
-	last  lease.Time
+// leaderClock generates cluster time for one term of one leader. It is safe for concurrent use.
+type leaderClock struct {
+	clock  Clock
+	mu     sync.Mutex
+	offset time.Duration // cluster time minus clock.Monotonic()
+	last   lease.Time
 }
 
-// newStamper returns a stamper that starts at now. The caller has waited for a barrier in the term.
-func newStamper(c Clock, now lease.Time) *stamper {
-	return &stamper{clock: c, last: now, ahead: time.Duration(now) - c.Steady()}
+// newLeaderClock returns a clock that starts at now. The caller must have waited for a barrier in the current term.
+func newLeaderClock(c Clock, now lease.Time) *leaderClock {
+	return &leaderClock{clock: c, last: now, offset: time.Duration(now) - c.Monotonic()}
 }
 
-// stamp returns cluster time. Call it after a batch has been closed, not before. It is at most
-// maxLeap after the last call. If more time has passed, this leader was stalled. Cluster
-// time then continues from the bound, because renewals may still wait in the leader's sockets.
-func (s *stamper) stamp() lease.Time {
-	at := s.clock.Steady()
+// stamp advances cluster time and returns it. Call it after a batch has been closed, never before.
+//
+// The result is at most maxClockStep later than the previous one. A longer gap means that the leader was stalled, and
+// renewals may still be waiting in its sockets, so cluster time skips the excess.
+func (s *leaderClock) stamp() lease.Time {
+	at := s.clock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := lease.Time(s.ahead + at)
-	if limit := s.last.Add(maxLeap); now > limit {
-		s.ahead -= now.Sub(limit)
+	now := lease.Time(s.offset + at)
+	if limit := s.last.Add(maxClockStep); now > limit {
+		s.offset -= now.Sub(limit)
 		now = limit
 	}
 	s.last = max(s.last, now)
 	return s.last
 }
 
-// catchUp lets cluster time advance by all the time since the last stamp, however long that is. maxLeap only
-// protects leases, so the caller must know that there are none and that no entry is in flight.
-func (s *stamper) catchUp() {
-	at := s.clock.Steady()
+// catchUp advances cluster time by all the time that has passed since the last stamp, ignoring maxClockStep. That
+// limit only protects leases, so the caller must ensure that there are no leases and that no entry is in flight.
+func (s *leaderClock) catchUp() {
+	at := s.clock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last = max(s.last, lease.Time(s.ahead+at))
+	s.last = max(s.last, lease.Time(s.offset+at))
 }
 
-// until returns how long it takes for cluster time to reach t, if catchUp is called then.
-func (s *stamper) until(t lease.Time) time.Duration {
-	at := s.clock.Steady()
+// until returns how long cluster time takes to reach t, assuming that catchUp is called at that point.
+func (s *leaderClock) until(t lease.Time) time.Duration {
+	at := s.clock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(0, t.Sub(lease.Time(s.ahead+at)))
+	return max(0, t.Sub(lease.Time(s.offset+at)))
 }
 
-// peek returns the time that stamp would return. It does not count as a look at the clock: while
-// this leader's disk is stalled, reads go on, and renewals wait.
-func (s *stamper) peek() lease.Time {
-	at := s.clock.Steady()
+// peek returns the time that stamp would return, without advancing the clock. Reads must not advance it, because they
+// continue while the leader's disk is stalled, whereas renewals are blocked.
+func (s *leaderClock) peek() lease.Time {
+	at := s.clock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(s.last, min(lease.Time(s.ahead+at), s.last.Add(maxLeap)))
+	return max(s.last, min(lease.Time(s.offset+at), s.last.Add(maxClockStep)))
 }
 
-// heardTime is the cluster time of the last Raft leader that sent a request to this member. If the
-// member becomes leader itself, cluster time continues from there: the last log entry can be
-// seconds old.
+// lastLeaderTime is the cluster time most recently received from a leader. If this member becomes the leader, cluster
+// time continues from that value, because the last log entry can be seconds old.
 //
-// The time of a deposed leader must not count. The clock of its successor can be behind it, and
-// leases that were renewed since would expire early. A successor that has changed anything has also
-// sent a request to every member with the change. So the time of the latest term counts, even if it
-// is lower. After a restart, the log can have changes of a leader that this process has not heard.
-// So the first term is that on disk.
-type heardTime struct {
+// A deposed leader's time must be ignored: its successor's clock can be behind, so leases renewed under the successor
+// would expire early. A successor that has changed anything has also sent a request to every member that stores the
+// change. The time from the latest term therefore wins, even if it is lower. After a restart, the log can contain
+// changes from a leader that never contacted this process, so term is initialized from disk.
+type lastLeaderTime struct {
 	mu   sync.Mutex
 	term uint64
 	now  lease.Time
 }
 
-// note records the cluster time of a term.
-func (h *heardTime) note(term uint64, now lease.Time) {
+// record stores the cluster time received from the leader of term, unless a later one is known.
+func (h *lastLeaderTime) record(term uint64, now lease.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if term > h.term || term == h.term && now > h.now {
@@ -97,32 +96,31 @@ func (h *heardTime) note(term uint64, now lease.Time) {
 	}
 }
 
-// lead returns the cluster time with which this member leads in a term. From the first call on, the
-// time of an earlier term does not count any more, even if it arrives later: the requests of this
-// leader carry the result, so its own clock must not start from less. lead returns false if this
-// member has heard a later leader.
-func (h *heardTime) lead(term uint64) (now lease.Time, leads bool) {
+// startLeading returns the cluster time from which this member leads in term. After the first call, times from
+// earlier terms are ignored even if they arrive late: this leader's requests carry the result, so its own clock must
+// not start from a lower value. leads is false if this member has already seen a leader of a later term.
+func (h *lastLeaderTime) startLeading(term uint64) (now lease.Time, leads bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.term = max(h.term, term)
 	return h.now, h.term == term
 }
 
-func (h *heardTime) get() lease.Time {
+func (h *lastLeaderTime) get() lease.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.now
 }
 
-// ClusterTime returns the latest cluster time that this node knows; 0 if it is an agent. Of a
-// follower, it is that of the Raft leader's last request.
+// ClusterTime returns the latest cluster time known to this node, or 0 on a proxy. On a follower, it is the time
+// carried by the leader's last request.
 func (r *Replica) ClusterTime() lease.Time {
-	m := r.Member()
+	m := r.Instance()
 	if m == nil {
 		return 0
 	}
-	if l := r.leadership.Load(); l != nil && l.Member == m {
-		return l.stamps.peek()
+	if l := r.activeTerm.Load(); l != nil && l.Instance == m {
+		return l.leaderClock.peek()
 	}
-	return m.heard.get()
+	return m.leaderTime.get()
 }

@@ -14,83 +14,84 @@ type SystemClock struct{}
 
 var _ Clock = SystemClock{}
 
-// Steady reads CLOCK_MONOTONIC_RAW, which NTP does not slew.
-func (SystemClock) Steady() time.Duration { return readClock(unix.CLOCK_MONOTONIC_RAW) }
+// Monotonic reads CLOCK_MONOTONIC_RAW, which NTP does not slew.
+func (SystemClock) Monotonic() time.Duration { return readClock(unix.CLOCK_MONOTONIC_RAW) }
 
-// Boot returns Steady plus the suspended time of the machine. It does not use CLOCK_BOOTTIME alone,
-// because NTP can slow that clock down by 8 %. The result is the time at some moment during the
-// call, to within 1.1 ms. So it can be less than that of the call before.
+// Boot returns Monotonic plus the time that the machine has spent suspended. It does not use CLOCK_BOOTTIME directly
+// because NTP can slow that clock by 8%. The result is within 1.1 ms of the true value at some moment during the
+// call, so it can be slightly lower than the previous result.
 func (SystemClock) Boot() time.Duration {
 	now := time.Now()
-	return suspended(now) + steadyAt(now)
+	return suspendedTime(now) + monotonicAt(now)
 }
 
-// steadyReading is a reading of Steady at a moment.
-type steadyReading struct {
-	at     time.Time
-	steady time.Duration
+// monotonicReading is a result of Monotonic and the time at which it was read.
+type monotonicReading struct {
+	at        time.Time
+	monotonic time.Duration
 }
 
-var lastSteady atomic.Pointer[steadyReading]
+var cachedMonotonic atomic.Pointer[monotonicReading]
 
-const steadyFor = time.Millisecond // how long time.Now can replace Steady: they differ by 8 % at most
+const monotonicCacheTTL = time.Millisecond // how long to extrapolate with time.Now, which drifts by at most 8%
 
-// steadyAt returns Steady at a time that has just been read. Every request needs it twice. Steady is
-// a system call and time.Now is none, so steadyAt calls Steady once per steadyFor.
-func steadyAt(now time.Time) time.Duration {
-	if last := lastSteady.Load(); last != nil && now.Sub(last.at) < steadyFor {
-		return last.steady + now.Sub(last.at)
+// monotonicAt returns the value of Monotonic at now, which the caller has just read. Every request needs this value
+// twice. Monotonic makes a system call and time.Now does not, so monotonicAt calls Monotonic only once per
+// monotonicCacheTTL.
+func monotonicAt(now time.Time) time.Duration {
+	if last := cachedMonotonic.Load(); last != nil && now.Sub(last.at) < monotonicCacheTTL {
+		return last.monotonic + now.Sub(last.at)
 	}
-	steady := SystemClock{}.Steady()
-	lastSteady.Store(&steadyReading{now, steady}) // a pause since now is an error of steadyFor at most
-	return steady
+	reading := SystemClock{}.Monotonic()
+	cachedMonotonic.Store(&monotonicReading{now, reading}) // a pause since now skews results by at most the TTL
+	return reading
 }
 
-// suspension is the total suspended time of the machine, read at a moment.
-type suspension struct {
+// suspendReading is the machine's total suspended time and the time at which it was read.
+type suspendReading struct {
 	at    time.Time
 	total time.Duration
 }
 
-var lastSuspension atomic.Pointer[suspension]
+var cachedSuspend atomic.Pointer[suspendReading]
 
 const (
-	suspensionFor  = time.Second      // how long a reading is valid
-	shortestAsleep = time.Millisecond // a shorter difference is only the time between two readings
+	suspendCacheTTL = time.Second      // how long a reading is valid
+	minSuspendTime  = time.Millisecond // smaller differences are measurement noise
 )
 
-// suspended returns the total suspended time of the machine now. Reading it takes system calls, and
-// time.Now takes none. So suspended reads it again only after suspensionFor, or if the wall clock
-// has advanced more than the monotonic clock, as after a suspension.
-func suspended(now time.Time) time.Duration {
-	last := lastSuspension.Load()
+// suspendedTime returns the total time that the machine has spent suspended. Reading it requires system calls, so the
+// value is cached. It is refreshed after suspendCacheTTL, or when the wall clock has jumped relative to the monotonic
+// clock, as it does after a suspend.
+func suspendedTime(now time.Time) time.Duration {
+	last := cachedSuspend.Load()
 	if last != nil {
 		awake := now.Sub(last.at)
-		if leap := now.Round(0).Sub(last.at.Round(0)) - awake; awake < suspensionFor && leap.Abs() < shortestAsleep {
+		if jump := now.Round(0).Sub(last.at.Round(0)) - awake; awake < suspendCacheTTL && jump.Abs() < minSuspendTime {
 			return last.total
 		}
 	}
-	total := readSuspended()
-	if last != nil && (total-last.total).Abs() < shortestAsleep {
+	total := readSuspendedTime()
+	if last != nil && (total-last.total).Abs() < minSuspendTime {
 		total = last.total
 	}
-	lastSuspension.Store(&suspension{now, total})
+	cachedSuspend.Store(&suspendReading{now, total})
 	return total
 }
 
-// readSuspended reads by how much CLOCK_BOOTTIME is ahead of CLOCK_MONOTONIC. A pause between the
-// two readings makes the result too large, so readSuspended takes the smallest of several.
-func readSuspended() time.Duration {
-	least := time.Duration(math.MaxInt64)
+// readSuspendedTime measures how far CLOCK_BOOTTIME is ahead of CLOCK_MONOTONIC. A pause between the two readings
+// inflates the result, so it returns the smallest of several measurements.
+func readSuspendedTime() time.Duration {
+	smallest := time.Duration(math.MaxInt64)
 	for range 5 {
 		awake := readClock(unix.CLOCK_MONOTONIC)
-		least = min(least, readClock(unix.CLOCK_BOOTTIME)-awake)
+		smallest = min(smallest, readClock(unix.CLOCK_BOOTTIME)-awake)
 	}
-	return least
+	return smallest
 }
 
-// readClock reads a clock of the system. It uses a raw system call, because that never blocks, and
-// unix.ClockGettime would also tell Go's scheduler twice: every request reads a clock.
+// readClock reads a system clock. Every request does this, so it uses a raw system call: the call never blocks, and
+// unix.ClockGettime would notify the Go scheduler on entry and exit.
 func readClock(id uintptr) time.Duration {
 	var ts unix.Timespec
 	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, id, uintptr(unsafe.Pointer(&ts)), 0); err != 0 {

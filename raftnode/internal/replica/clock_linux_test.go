@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Boot replaces most readings of the system's clock by Go's. A second without a reading of its own,
-// or a pause that it does not notice, would make a lease last too long.
-func TestBoot_ManyReadings_StaysNearSteady(t *testing.T) {
+// Boot mostly extrapolates from Go's clock instead of reading the system clock. If it went too long without a real
+// reading, or missed a pause, leases would last too long.
+func TestSystemClock_Boot_TracksMonotonic(t *testing.T) {
 	clock := SystemClock{}
-	asleep := readSuspended()
+	asleep := readSuspendedTime()
 	for end := time.Now().Add(50 * time.Millisecond); time.Now().Before(end); {
-		before := clock.Steady()
+		before := clock.Monotonic()
 		got := clock.Boot() - asleep
-		after := clock.Steady()
-		const tolerance = 3 * time.Millisecond // steadyFor, shortestAsleep, and some more
+		after := clock.Monotonic()
+		const tolerance = 3 * time.Millisecond // monotonicCacheTTL plus minSuspendTime plus a margin
 		if got < before-tolerance || got > after+tolerance {
 			t.Fatalf("Boot returns %v between two readings of %v and %v", got, before, after)
 		}

@@ -4,16 +4,16 @@ package replica
 
 import "time"
 
-// SystemClock reads the monotonic clock of the Go runtime, the only one that all these systems
-// have. NTP may slew it. On some systems it does not count suspended time.
+// SystemClock reads the Go runtime's monotonic clock, which is the only one available on all non-Linux systems. NTP
+// may slew it, and on some systems it excludes time spent suspended.
 type SystemClock struct{}
 
 var _ Clock = SystemClock{}
 
-var began = time.Now()
+var processStart = time.Now()
 
-// Steady returns the time since the process started.
-func (SystemClock) Steady() time.Duration { return time.Since(began) }
+// Monotonic returns the time since the process started.
+func (SystemClock) Monotonic() time.Duration { return time.Since(processStart) }
 
-// Boot returns the same as Steady.
-func (SystemClock) Boot() time.Duration { return time.Since(began) }
+// Boot returns the same value as Monotonic.
+func (SystemClock) Boot() time.Duration { return time.Since(processStart) }

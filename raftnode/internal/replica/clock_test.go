@@ -8,17 +8,17 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// handClock shows what a test sets.
-type handClock struct{ at time.Duration }
+// manualClock is a Clock whose time is set by the test.
+type manualClock struct{ at time.Duration }
 
-var _ Clock = (*handClock)(nil)
+var _ Clock = (*manualClock)(nil)
 
-func (c *handClock) Steady() time.Duration { return c.at }
-func (c *handClock) Boot() time.Duration   { return c.at }
+func (c *manualClock) Monotonic() time.Duration { return c.at }
+func (c *manualClock) Boot() time.Duration      { return c.at }
 
-func TestStampsStartWhereTheStateStands(t *testing.T) {
-	c := &handClock{at: 90 * time.Hour}
-	s := newStamper(c, 12345)
+func TestLeaderClock_StartsAtStateTime(t *testing.T) {
+	c := &manualClock{at: 90 * time.Hour}
+	s := newLeaderClock(c, 12345)
 	if got := s.stamp(); got != 12345 {
 		t.Errorf("first stamp %d", got)
 	}
@@ -28,11 +28,12 @@ func TestStampsStartWhereTheStateStands(t *testing.T) {
 	}
 }
 
-// Stamps never run ahead of the clock, never leap, never go back.
-func TestStampsNeitherLeapNorGoBackNorRunAhead(t *testing.T) {
+// Cluster time never decreases, never advances faster than the underlying clock, and never advances by more than
+// maxClockStep in one step.
+func TestLeaderClock_RandomSteps_IsMonotonicAndBounded(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 7))
-	c := &handClock{}
-	s := newStamper(c, 0)
+	c := &manualClock{}
+	s := newLeaderClock(c, 0)
 	last := lease.Time(0)
 	for range 100_000 {
 		step := time.Duration(rng.Int64N(int64(50 * time.Millisecond)))
@@ -40,11 +41,11 @@ func TestStampsNeitherLeapNorGoBackNorRunAhead(t *testing.T) {
 		case 0:
 			step = time.Duration(rng.Int64N(int64(time.Hour))) // a stall
 		case 1:
-			step = -time.Millisecond // a clock that should not do this
+			step = -time.Millisecond // a faulty clock that goes backward
 		}
 		c.at += step
 		now := s.stamp()
-		if now < last || now.Sub(last) > maxLeap {
+		if now < last || now.Sub(last) > maxClockStep {
 			t.Fatalf("from %d to %d in %v", last, now, step)
 		}
 		if now.Sub(last) > max(step, 0) {
@@ -54,83 +55,84 @@ func TestStampsNeitherLeapNorGoBackNorRunAhead(t *testing.T) {
 	}
 }
 
-func TestTimeLostInAStallIsNotMadeUp(t *testing.T) {
-	c := &handClock{}
-	s := newStamper(c, 0)
+func TestLeaderClock_AfterStall_DoesNotCatchUp(t *testing.T) {
+	c := &manualClock{}
+	s := newLeaderClock(c, 0)
 	s.stamp()
 	c.at = time.Hour
-	if got := s.stamp(); got != lease.Time(maxLeap) {
+	if got := s.stamp(); got != lease.Time(maxClockStep) {
 		t.Fatalf("after an hour's stall %v", time.Duration(got))
 	}
 	for i := 1; i <= 20; i++ {
 		c.at += 10 * time.Millisecond
-		if got, want := s.stamp(), lease.Time(maxLeap).Add(time.Duration(i)*10*time.Millisecond); got != want {
+		if got, want := s.stamp(), lease.Time(maxClockStep).Add(time.Duration(i)*10*time.Millisecond); got != want {
 			t.Fatalf("%v after it %v, want %v", time.Duration(i)*10*time.Millisecond, time.Duration(got), time.Duration(want))
 		}
 	}
 }
 
-func TestStamps_ReadsDuringStall_DoNotAdvanceThem(t *testing.T) {
-	c := &handClock{}
-	s := newStamper(c, 0)
+func TestLeaderClock_PeekDuringStall_DoesNotAdvance(t *testing.T) {
+	c := &manualClock{}
+	s := newLeaderClock(c, 0)
 	for range 10 {
 		c.at += time.Second
-		if got := s.peek(); got != lease.Time(maxLeap) {
+		if got := s.peek(); got != lease.Time(maxClockStep) {
 			t.Fatalf("a read after %v of a stall: %v", c.at, time.Duration(got))
 		}
 	}
-	if got := s.stamp(); got != lease.Time(maxLeap) {
+	if got := s.stamp(); got != lease.Time(maxClockStep) {
 		t.Errorf("after the stall %v", time.Duration(got))
 	}
 }
 
-// The clock of a new leader can be behind that of the deposed one. Leases that it renews would
-// expire early if the next leader continued from the time of the deposed one.
-func TestHeardTime_NewTerm_ReplacesLaterTime(t *testing.T) {
-	var h heardTime
+// A new leader's clock can be behind the deposed leader's. Leases that the new leader renews would expire early if a
+// later leader continued from the deposed leader's time.
+func TestLastLeaderTime_NewTerm_ReplacesLaterTime(t *testing.T) {
+	var h lastLeaderTime
 	for _, step := range []struct {
 		term uint64
 		now  lease.Time
 		want lease.Time
 	}{{5, 100, 100}, {5, 90, 100}, {6, 80, 80}, {5, 110, 80}, {6, 85, 85}, {7, 0, 0}} {
-		h.note(step.term, step.now)
+		h.record(step.term, step.now)
 		if got := h.get(); got != step.want {
 			t.Errorf("after %d of term %d: %d, want %d", step.now, step.term, got, step.want)
 		}
 	}
 }
 
-// A leader's followers know the time that its first requests carry.
-func TestHeardTime_Leads_IgnoresEarlierTerms(t *testing.T) {
-	var h heardTime
-	h.note(5, 100)
-	if now, leads := h.lead(7); now != 100 || !leads {
+// A leader's first requests carry a cluster time to its followers, so a late request from an earlier term must not
+// lower it.
+func TestLastLeaderTime_Leading_IgnoresEarlierTerms(t *testing.T) {
+	var h lastLeaderTime
+	h.record(5, 100)
+	if now, leads := h.startLeading(7); now != 100 || !leads {
 		t.Errorf("a new leader starts from %d (%v)", now, leads)
 	}
-	h.note(6, 80)
-	if now, leads := h.lead(7); now != 100 || !leads {
+	h.record(6, 80)
+	if now, leads := h.startLeading(7); now != 100 || !leads {
 		t.Errorf("after a late request of an earlier leader, it starts from %d (%v)", now, leads)
 	}
-	h.note(8, 90)
-	if _, leads := h.lead(7); leads || h.get() != 90 {
+	h.record(8, 90)
+	if _, leads := h.startLeading(7); leads || h.get() != 90 {
 		t.Errorf("it leads though it has heard a later leader, and knows the time %d", h.get())
 	}
 }
 
-func TestWallClockBeforeTheProgramIsRefused(t *testing.T) {
-	if CheckWallClock(BuiltAfter.Add(-time.Second)) == nil || CheckWallClock(time.Unix(0, 0)) == nil {
+func TestCheckWallClock_BeforeMinimum_IsRejected(t *testing.T) {
+	if CheckWallClock(MinWallClock.Add(-time.Second)) == nil || CheckWallClock(time.Unix(0, 0)) == nil {
 		t.Error("a clock from before was taken")
 	}
-	if err := CheckWallClock(BuiltAfter.Add(time.Hour)); err != nil {
+	if err := CheckWallClock(MinWallClock.Add(time.Hour)); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestSteady_ManyReadings_NeverGoesBack(t *testing.T) {
+func TestSystemClock_Monotonic_NeverDecreases(t *testing.T) {
 	var c SystemClock
 	last := time.Duration(1)
 	for range 1000 {
-		now := c.Steady()
+		now := c.Monotonic()
 		if now < last {
 			t.Fatalf("after %v, the clock shows %v", last, now)
 		}

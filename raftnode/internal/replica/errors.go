@@ -11,20 +11,21 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// The codes of replication, beside those of lease.
+// Error codes for replication failures, in addition to the codes of package lease. All except OutcomeUnknown
+// guarantee that the request had no effect.
 const (
-	NoLeader       lease.Code = "no_leader"       // nothing happened: there is no Raft leader, or it cannot be reached
-	NoQuorum       lease.Code = "no_quorum"       // nothing happened: the Raft leader could not confirm itself
-	NotReady       lease.Code = "not_ready"       // nothing happened: this node has not joined or caught up
-	Overloaded     lease.Code = "overloaded"      // nothing happened: a bounded queue is full
-	Draining       lease.Code = "draining"        // nothing happened: this node is stopping
-	OutcomeUnknown lease.Code = "outcome_unknown" // it may have happened; repeat with the same lease
+	NoLeader       lease.Code = "no_leader"       // there is no leader, or it is unreachable
+	NoQuorum       lease.Code = "no_quorum"       // the leader could not verify its leadership
+	NotReady       lease.Code = "not_ready"       // this node has not joined or caught up
+	Overloaded     lease.Code = "overloaded"      // a bounded queue is full
+	Draining       lease.Code = "draining"        // this node is shutting down
+	OutcomeUnknown lease.Code = "outcome_unknown" // the request may have been applied; retry with the same lease
 )
 
-// Error is a failure of replication. Unless its Code is OutcomeUnknown, nothing happened.
+// Error is a replication failure. Unless its Code is OutcomeUnknown, the request had no effect.
 type Error struct {
 	Code   lease.Code
-	Detail string // for people: what is wrong and what to do
+	Detail string // human-readable description and advice
 	Err    error  // the cause, if any; never shown to clients
 }
 
@@ -49,16 +50,15 @@ var (
 	ErrClosing   = fmt.Errorf("this node is stopping: %w", ErrNotApplied)
 )
 
-// NewDrainingError returns the answer to a request that a stopping sidecar does not accept any
-// more.
+// NewDrainingError returns the error for a request that is rejected because the node is shutting down.
 func NewDrainingError(cause error) *Error {
 	return &Error{Draining, "this sidecar is stopping; ask another, or this one after its restart", cause}
 }
 
-// AwaitRetry waits until a failed request may be tried again: when changed is closed, or after a
-// short pause. It returns an error if ctx ends, or ErrClosing if closing ends.
+// AwaitRetry blocks until a failed request may be retried, which is when changed is closed or a short backoff has
+// passed. It returns ctx.Err() if ctx is done first, or ErrClosing if closing is.
 func AwaitRetry(ctx, closing context.Context, changed <-chan struct{}) error {
-	timer := time.NewTimer(retryPause)
+	timer := time.NewTimer(retryBackoff)
 	defer timer.Stop()
 	select {
 	case <-changed:
@@ -71,10 +71,11 @@ func AwaitRetry(ctx, closing context.Context, changed <-chan struct{}) error {
 	return nil
 }
 
-// failOnShutdown makes f return ErrRaftShutdown once down is closed, and returns f. hashicorp/raft
-// 1.7.3 never completes the futures of entries that still wait for the state machine at shutdown
-// (runFSM in its fsm.go). It sets the same field in the futures of its other calls. A future that
-// failed at once has no such field.
+// failOnShutdown arranges for f to return ErrRaftShutdown once down is closed, and returns f.
+//
+// hashicorp/raft 1.7.3 never completes the futures of entries that are still waiting for the state machine at
+// shutdown (see runFSM in its fsm.go). failOnShutdown sets the ShutdownCh field, as raft itself does for its other
+// futures. A future that failed immediately has no such field.
 func failOnShutdown[F raft.Future](f F, down chan struct{}) F {
 	v := reflect.Indirect(reflect.ValueOf(f))
 	if v.Kind() != reflect.Struct {

@@ -3,43 +3,43 @@ package replica
 import "time"
 
 const (
-	maxBatchCommands = 1024                  // in one log entry
-	maxBatchBytes    = 256 << 10             // of commands in one log entry
-	largeValue       = 1 << 10               // bytes; a larger value of a lock lets other commands pass
-	maxPassed        = 3                     // log entries that pass a large value while other commands wait
-	laneBytes        = 4 << 20               // of large values that wait to be proposed
-	queueLimit       = 8192                  // commands that wait to be proposed; the queue refuses further ones
-	queueReserve     = 8192                  // additional room for commands with priority
-	retryPause       = 20 * time.Millisecond // between tries of a request, unless the Raft leader changes sooner
+	maxBatchCommands  = 1024                  // commands per log entry
+	maxBatchBytes     = 256 << 10             // command bytes per log entry
+	largeValueBytes   = 1 << 10               // writes of larger values may be overtaken
+	maxOvertakes      = 3                     // entries that may overtake a large write
+	maxBulkQueueBytes = 4 << 20               // total size of the bulk queue
+	queueLimit        = 8192                  // queued commands before further ones are rejected
+	queueReserve      = 8192                  // extra capacity for priority commands
+	retryBackoff      = 20 * time.Millisecond // between attempts, unless the leader changes sooner
 )
 
-// maxElection is the longest election timeout for a slow disk. One slow write must not delay the next
-// election for long.
-const maxElection = 6 * time.Second
+// maxElectionTimeout caps the election timeout on a slow disk, so that one slow write cannot delay the next election
+// for long.
+const maxElectionTimeout = 6 * time.Second
 
-// Bounds of the log.
+// Limits and timing of the log.
 const (
-	snapshotBytes    = 128 << 20              // of log entries after which a snapshot is due, and up to a quarter more
-	snapshotCommands = 1 << 18                // after which a snapshot is due, see retention.reset
-	trailingBytes    = 64 << 20               // of log entries kept behind a snapshot
-	trailingLogs     = 4096                   // log entries kept behind a snapshot
-	maxAppendEntries = 64                     // log entries in one request to a follower
-	maxInFlight      = 1                      // log entries proposed and not yet applied
-	fewCommands      = 2                      // in the last batches, for which the next one does not wait
-	gatherTime       = 400 * time.Microsecond // for a batch to become as large as the last ones
-	yieldTime        = 3 * time.Millisecond   // for a client that was just answered to pass a large value
-	maxLeap          = 500 * time.Millisecond // of cluster time, between two looks at the clock
-	slowWait         = 2 * time.Second        // for the disk, during which cluster time goes on
-	lookEvery        = 250 * time.Millisecond // the longest pause between two looks while a deadline is pending
-	tickEvery        = 5 * time.Second        // the same between two log entries
-	idleTickInterval = time.Hour              // between entries without leases; bounds the time that retention loses in a failover
-	enqueueTimeout   = 2 * time.Second        // for raft to take an entry
-	commitTimeout    = time.Second            // until raft repeats the commit index to a follower of an idle leader
-	commitPause      = 10 * time.Millisecond  // without entries, until the leader sends the commit index itself
+	snapshotBytes     = 128 << 20              // log bytes that trigger a snapshot, plus up to 25% jitter
+	snapshotCommands  = 1 << 18                // commands that trigger a snapshot; see snapshotPolicy.reset
+	trailingBytes     = 64 << 20               // log bytes retained behind a snapshot
+	trailingLogs      = 4096                   // log entries retained behind a snapshot
+	maxAppendEntries  = 64                     // log entries per request to a follower
+	maxInFlight       = 1                      // log entries proposed but not yet applied
+	smallBatchSize    = 2                      // the leader does not linger after batches this small
+	lingerTimeout     = 400 * time.Microsecond // wait for a batch to reach the size of recent ones
+	yieldTimeout      = 3 * time.Millisecond   // wait for a client's next command to overtake a large write
+	maxClockStep      = 500 * time.Millisecond // largest advance of cluster time between two clock readings
+	diskStallTimeout  = 2 * time.Second        // how long cluster time advances while waiting for the disk
+	clockReadInterval = 250 * time.Millisecond // longest gap between clock readings while a deadline is pending
+	tickInterval      = 5 * time.Second        // longest gap between log entries while a deadline is pending
+	idleTickInterval  = time.Hour              // the same without leases; bounds the retention time lost in a failover
+	enqueueTimeout    = 2 * time.Second        // wait for raft to accept an entry
+	commitTimeout     = time.Second            // how soon raft resends the commit index when idle
+	commitNotifyDelay = 10 * time.Millisecond  // idle time before the leader sends the commit index itself
 )
 
-// Bounds of the log that the test of upgrades lowers.
+// Snapshot settings. They are variables so that the upgrade test can lower them.
 var (
-	snapshotInterval  = 10 * time.Second // between two checks whether a snapshot is due
-	snapshotThreshold = uint64(8192)     // log entries after which one is
+	snapshotInterval  = 10 * time.Second // how often raft checks whether a snapshot is due
+	snapshotThreshold = uint64(8192)     // log entries that trigger a snapshot
 )

@@ -8,106 +8,106 @@ import (
 )
 
 const (
-	monitorEvery    = time.Second // between two looks, if raft reports no change
-	leadershipPause = time.Second // before a Raft leader that could not serve tries again
-	transferTries   = 4           // refusals, leadershipPause apart, after which raft is restarted
+	monitorInterval       = time.Second // between checks, if raft reports no change
+	leaderInitBackoff     = time.Second // before a leader that failed to initialize tries again
+	maxTransferRejections = 4           // rejections, leaderInitBackoff apart, before raft is restarted
 )
 
-// monitor starts a leadership when this node becomes Raft leader and ends it with its term. It
-// looks at raft's state and term after each change. It also looks every monitorEvery, because raft
-// may drop a change that was undone at once.
-func (r *Replica) monitor(ctx context.Context, part *Member) {
-	ticker := time.NewTicker(monitorEvery)
+// runMonitor starts a LeaderTerm when this node becomes the leader and stops it when the term is over. It checks
+// raft's state and term after every notification, and also once per monitorInterval, because raft may not report a
+// change that is immediately reverted.
+func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
+	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
-	m := monitor{Replica: r, member: part, ctx: ctx, ticker: ticker, leaderless: time.Now(),
-		lends: make(map[raft.ServerID]context.CancelFunc)}
-	defer m.end()
+	m := monitor{Replica: r, instance: inst, ctx: ctx, ticker: ticker, leaderlessSince: time.Now(),
+		reverseConns: make(map[raft.ServerID]context.CancelFunc)}
+	defer m.stopTerm()
 	for {
 		now := time.Now()
-		m.look(now)
+		m.checkState(now)
 		retry := m.campaign(now)
 		select {
 		case <-ctx.Done():
 			return
 		case <-retry:
-		case <-m.over:
-		case <-r.full:
-			part.work.Go(func() { part.Raft.Snapshot() }) // waits while raft takes another one
-		case <-r.observed:
+		case <-m.termDone:
+		case <-r.snapshotDue:
+			inst.wg.Go(func() { inst.Raft.Snapshot() }) // blocks while raft is taking another snapshot
+		case <-r.stateChanged:
 		case <-ticker.C:
 		}
 	}
 }
 
-// monitor is the state of the goroutine of Replica.monitor.
+// monitor holds the state of the runMonitor goroutine.
 type monitor struct {
 	*Replica
-	member  *Member
-	ctx     context.Context
-	leader  string // last seen
-	current *Leadership
-	stop    func()          // ends current
-	over    <-chan struct{} // closed when current should end
-	notYet  time.Time
-	ticker  *time.Ticker
+	instance *Instance
+	ctx      context.Context
+	leader   string // ID of the last observed leader
+	current  *LeaderTerm
+	stop     func()          // stops current
+	termDone <-chan struct{} // closed when current should be stopped
+	retryAt  time.Time
+	ticker   *time.Ticker
 
-	lends     map[raft.ServerID]context.CancelFunc // by member: ends the lending of connections to it
-	greeted   uint64                               // index of the configuration whose voters were greeted last
-	greetedAt time.Time
+	reverseConns   map[raft.ServerID]context.CancelFunc // stops offering reverse connections to a member
+	prewarmedIndex uint64                               // index of the last configuration whose voters were prewarmed
+	prewarmedAt    time.Time
 
-	leaderless time.Time     // since when campaign has waited for a Raft leader
-	pause      time.Duration // of campaign before its next try
-	term       uint64        // the highest that a refused pre-vote has named
+	leaderlessSince time.Time     // when campaign started waiting for a leader
+	backoff         time.Duration // delay before the next campaign attempt
+	term            uint64        // highest term seen in a rejected pre-vote
 }
 
-func (m *monitor) look(now time.Time) {
-	if leader := m.group.Leader(); leader != m.leader {
+func (m *monitor) checkState(now time.Time) {
+	if leader := m.hooks.Leader(); leader != m.leader {
 		m.leader = leader
-		m.group.LeaderChanged()
+		m.hooks.LeaderChanged()
 		m.cfg.Recorder.LeaderChange()
-		m.cfg.Log.Info("Raft leader changed", "leader", m.group.NameOf(leader), "term", m.member.Raft.CurrentTerm())
+		m.cfg.Log.Info("Raft leader changed", "leader", m.hooks.NameOf(leader), "term", m.instance.Raft.CurrentTerm())
 	}
-	leads, term := m.member.IsRaftLeader(), m.member.Raft.CurrentTerm()
-	m.lend()
-	m.greetVoters(now)
-	m.setHeartbeats(leads)
-	if r := m.current; r != nil && (!leads || r.Term != term || r.over.Err() != nil) {
-		if leads && r.Term == term && r.failed.Load() {
-			m.notYet = now.Add(leadershipPause)
-			m.ticker.Reset(leadershipPause)
+	leads, term := m.instance.IsRaftLeader(), m.instance.Raft.CurrentTerm()
+	m.syncReverseConns()
+	m.prewarmVoterConns(now)
+	m.updateTimeouts(leads)
+	if r := m.current; r != nil && (!leads || r.Term != term || r.termCtx.Err() != nil) {
+		if leads && r.Term == term && r.initFailed.Load() {
+			m.retryAt = now.Add(leaderInitBackoff)
+			m.ticker.Reset(leaderInitBackoff)
 		}
-		m.end()
+		m.stopTerm()
 	}
-	if leads && m.current == nil && !now.Before(m.notYet) {
-		m.current = newLeadership(m.Replica, m.member, term)
-		m.stop, m.over = m.startLeadership(m.ctx, m.current), m.current.over.Done()
+	if leads && m.current == nil && !now.Before(m.retryAt) {
+		m.current = newLeaderTerm(m.Replica, m.instance, term)
+		m.stop, m.termDone = m.startLeaderTerm(m.ctx, m.current), m.current.termCtx.Done()
 	}
 }
 
-// setHeartbeats changes the heartbeat timeout of raft to Timing.Pace while this node leads. raft
-// derives the interval of a leader's heartbeats from it, and each heartbeat wakes up two machines.
-// The followers keep their timeout.
-func (m *monitor) setHeartbeats(leads bool) {
+// updateTimeouts sets raft's heartbeat and election timeouts. While this node leads, the heartbeat timeout is
+// Timing.LeaderHeartbeat: raft derives the leader's heartbeat interval from it, and every heartbeat wakes up two
+// machines. Followers keep the normal timeout.
+func (m *monitor) updateTimeouts(leads bool) {
 	heartbeat, election := m.cfg.Timing.Heartbeat, m.electionTimeout()
 	if leads {
-		heartbeat = m.cfg.Timing.Pace
-		election = max(election, heartbeat) // raft demands it
+		heartbeat = m.cfg.Timing.LeaderHeartbeat
+		election = max(election, heartbeat) // raft requires this
 	}
-	m.member.reload(m.cfg.Log, func(c *raft.ReloadableConfig) {
+	m.instance.reload(m.cfg.Log, func(c *raft.ReloadableConfig) {
 		c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election
 	})
 }
 
-// electionTimeout returns how long a candidate waits for votes before it tries again. With a slow disk
-// it is longer than Timing.Election: first the candidate writes its own vote, then the voters theirs.
-// If the candidate gave up sooner, there would never be a leader.
+// electionTimeout returns how long a candidate waits for votes before it retries. On a slow disk this exceeds
+// Timing.Election, because the candidate must persist its own vote before the voters persist theirs. If it gave up
+// sooner, no leader would ever be elected.
 func (r *Replica) electionTimeout() time.Duration {
-	return max(r.cfg.Timing.Election, min(3*r.cfg.Dir.SaveTook(), maxElection))
+	return max(r.cfg.Timing.Election, min(3*r.cfg.Dir.LastSaveDuration(), maxElectionTimeout))
 }
 
-func (m *monitor) end() {
+func (m *monitor) stopTerm() {
 	if m.stop != nil {
 		m.stop()
-		m.current, m.stop, m.over = nil, nil, nil
+		m.current, m.stop, m.termDone = nil, nil, nil
 	}
 }

@@ -12,122 +12,122 @@ import (
 // Proposal is a command that waits to be written to the log.
 type Proposal struct {
 	Command []byte // encoded
-	// Done is called once with the result and must not block. An error wraps ErrNotApplied, or the
-	// outcome is unknown.
+	// Done is called once with the result and must not block. If the error does not wrap ErrNotApplied, the outcome
+	// is unknown.
 	Done func(lease.Result, error)
 
-	rank    Rank
+	opts    QueueOptions
 	claimed atomic.Bool
 }
 
-// Claim reports whether this is its first call. The queue claims a proposal to put it into a batch. The caller claims
-// it to cancel it, and Done is not called then.
+// Claim takes ownership of the proposal and reports whether this was the first call. The queue claims a proposal to
+// add it to a batch. The submitter claims it to cancel it, in which case Done is not called.
 func (p *Proposal) Claim() bool { return !p.claimed.Swap(true) }
 
-// Await proposes the command with send, and waits for its result or for ctx. An error wraps ErrNotApplied if
-// the command has no effect; otherwise its outcome is unknown.
+// Await submits the proposal with send and waits until its result arrives or ctx is done. If the error does not wrap
+// ErrNotApplied, the outcome is unknown.
 func (p *Proposal) Await(ctx context.Context, send func(*Proposal) error) (lease.Result, error) {
 	type outcome struct {
 		result lease.Result
 		err    error
 	}
-	back := make(chan outcome, 1)
-	p.Done = func(res lease.Result, err error) { back <- outcome{res, err} }
+	done := make(chan outcome, 1)
+	p.Done = func(res lease.Result, err error) { done <- outcome{res, err} }
 	if err := send(p); err != nil {
 		return lease.Result{}, err
 	}
 	select {
-	case o := <-back:
+	case o := <-done:
 		return o.result, o.err
 	case <-ctx.Done():
 		return lease.Result{}, p.Abandon(ctx.Err())
 	}
 }
 
-// Abandon cancels the proposal if possible. The error is why, and wraps ErrNotApplied if the command has no effect.
-func (p *Proposal) Abandon(why error) error {
+// Abandon cancels the proposal if that is still possible. It returns cause, joined with ErrNotApplied if the command
+// is certain to have no effect.
+func (p *Proposal) Abandon(cause error) error {
 	if p.Claim() {
-		return errors.Join(ErrNotApplied, why)
+		return errors.Join(ErrNotApplied, cause)
 	}
-	return why
+	return cause
 }
 
-// Queue holds the commands that wait for the next batch. It is bounded. Commands with priority have
-// additional room, so that load never costs a client its lease. All methods are safe for concurrent
-// use.
+// Queue is a bounded queue of commands waiting for the next batch. It reserves extra capacity for priority commands,
+// so that overload never costs a client its lease. Large value writes wait in a separate queue, so that they barely
+// delay lock operations.
 //
-// Large values wait apart, so that they hardly delay locks.
+// All methods are safe for concurrent use.
 type Queue struct {
 	mu      sync.Mutex
 	waiting []*Proposal
-	values  lane
+	bulk    bulkQueue
 	closed  error
 	ready   Notifier
-	wanted  int      // commands for which reached has a value
-	reached Notifier // nil: nobody waits
+	wanted  int      // queue length at which reached is signaled
+	reached Notifier // nil until NotifyAtLen is called
 }
 
 // NewQueue returns an empty queue.
-func NewQueue() *Queue { return &Queue{values: lane{locks: map[string]int{}}, ready: NewNotifier()} }
+func NewQueue() *Queue { return &Queue{bulk: bulkQueue{locks: map[string]int{}}, ready: NewNotifier()} }
 
-// Ready has a value when proposals wait.
+// Ready returns a channel that is signaled when proposals are waiting.
 func (q *Queue) Ready() <-chan struct{} { return q.ready }
 
-// Push adds a proposal. It returns ErrQueueFull, or the error that Close was called with; Done is
-// not called then.
-func (q *Queue) Push(p *Proposal, r Rank) error {
+// Push adds a proposal. If it returns an error, either ErrQueueFull or the error passed to Close, Done is not called.
+func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	p.rank = r
+	p.opts = r
 	switch {
 	case q.closed != nil:
 		return q.closed
 	case q.len() >= queueLimit+queueReserve, !r.Priority && q.len() >= queueLimit,
-		r.Large && q.values.bytes+len(p.Command) > laneBytes:
+		r.Large && q.bulk.bytes+len(p.Command) > maxBulkQueueBytes:
 		return ErrQueueFull
-	case r.Large || q.values.locks[r.Lock] > 0:
-		q.values.push(p)
+	case r.Large || q.bulk.locks[r.Lock] > 0:
+		q.bulk.push(p)
 	default:
 		q.waiting = append(q.waiting, p)
 	}
 	q.ready.Notify()
-	q.tellReached()
+	q.notifyReachedLocked()
 	return nil
 }
 
-// Reached returns a channel that has a value once n commands wait. It replaces the channel of the last
-// call.
-func (q *Queue) Reached(n int) <-chan struct{} {
+// NotifyAtLen returns a channel that is signaled once n commands are waiting. Channels returned by earlier calls are
+// no longer signaled.
+func (q *Queue) NotifyAtLen(n int) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.wanted, q.reached = n, NewNotifier()
-	q.tellReached()
+	q.notifyReachedLocked()
 	return q.reached
 }
 
-// tellReached tells whoever waits for q.wanted commands. q.mu is held.
-func (q *Queue) tellReached() {
+// notifyReachedLocked signals q.reached if enough commands are waiting. q.mu must be held.
+func (q *Queue) notifyReachedLocked() {
 	if q.reached != nil && len(q.waiting) >= q.wanted {
 		q.reached.Notify()
 	}
 }
 
-// len returns the number of commands that wait. q.mu is held.
-func (q *Queue) len() int { return len(q.waiting) + len(q.values.waiting) }
+// len returns the number of queued commands. q.mu must be held.
+func (q *Queue) len() int { return len(q.waiting) + len(q.bulk.waiting) }
 
-// Take removes and returns the next batch, within the bounds of a log entry. Its proposals cannot be
-// cancelled any more. They are in order of arrival, but for large values: see lane.
+// Take removes and returns the next batch, limited to what fits in one log entry. The proposals in it can no longer
+// be canceled. They are in FIFO order, except for large writes; see bulkQueue.
 func (q *Queue) Take() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	value := q.values.next(len(q.waiting) > 0)
+	bulk := q.bulk.next(len(q.waiting) > 0)
 	var batch []*Proposal
 	bytes, n := 0, 0
-	for _, p := range value {
+	for _, p := range bulk {
 		bytes += len(p.Command)
 	}
 	for _, p := range q.waiting {
-		if len(batch)+len(value) >= maxBatchCommands || len(batch)+len(value) > 0 && bytes+len(p.Command) > maxBatchBytes {
+		if len(batch)+len(bulk) >= maxBatchCommands || len(batch)+len(bulk) > 0 && bytes+len(p.Command) > maxBatchBytes {
 			break
 		}
 		n++
@@ -142,33 +142,33 @@ func (q *Queue) Take() []*Proposal {
 	if q.len() > 0 {
 		q.ready.Notify()
 	}
-	return append(batch, value...)
+	return append(batch, bulk...)
 }
 
-// Yields reports whether only large values wait, and others have just passed them. The next command of
-// a client that was just answered may then pass too.
-func (q *Queue) Yields() bool {
+// IsYielding reports whether only the bulk queue has commands, and other commands have just overtaken them. A client
+// that has just received its response may then overtake them with its next command too.
+func (q *Queue) IsYielding() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.waiting) == 0 && 0 < q.values.passed && q.values.passed < maxPassed
+	return len(q.waiting) == 0 && 0 < q.bulk.overtaken && q.bulk.overtaken < maxOvertakes
 }
 
-// Close makes the queue refuse further proposals with err, and fails those that wait with it.
+// Close fails all queued proposals with err and makes Push return err from now on.
 func (q *Queue) Close(err error) {
 	q.mu.Lock()
 	q.closed = err
-	left := append(q.waiting, q.values.waiting...)
-	q.waiting, q.values = nil, lane{}
+	pending := append(q.waiting, q.bulk.waiting...)
+	q.waiting, q.bulk = nil, bulkQueue{}
 	q.mu.Unlock()
-	for _, p := range left {
+	for _, p := range pending {
 		if p.Claim() {
 			p.Done(lease.Result{}, err)
 		}
 	}
 }
 
-// HasPriority reports whether a command may use the additional room of the queue: it keeps or frees
-// what a client has.
+// HasPriority reports whether a command may use the queue's reserved capacity. These are the commands that keep alive
+// or release something that a client already has.
 func HasPriority(op lease.Op) bool {
 	switch op {
 	case lease.OpRenew, lease.OpRenewLease, lease.OpKeepAlive, lease.OpRelease, lease.OpRevokeLease, lease.OpEndWait,

@@ -7,52 +7,52 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-func proposalOf(size int) *Proposal {
+func newTestProposal(size int) *Proposal {
 	return &Proposal{Command: make([]byte, size), Done: func(lease.Result, error) {}}
 }
 
-// Load is refused before renewals and releases are.
-func TestFullQueueStillTakesRenewalsAndReleases(t *testing.T) {
+// Under overload, new work is rejected before renewals and releases are.
+func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 	q := NewQueue()
 	for range queueLimit {
-		if err := q.Push(proposalOf(1), Rank{}); err != nil {
+		if err := q.Push(newTestProposal(1), QueueOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := q.Push(proposalOf(1), Rank{}); !errors.Is(err, ErrQueueFull) {
+	if err := q.Push(newTestProposal(1), QueueOptions{}); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the limit: %v", err)
 	}
 	for range queueReserve {
-		if err := q.Push(proposalOf(1), Rank{Priority: true}); err != nil {
+		if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); err != nil {
 			t.Fatalf("a renewal was refused: %v", err)
 		}
 	}
-	if err := q.Push(proposalOf(1), Rank{Priority: true}); !errors.Is(err, ErrQueueFull) {
+	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the reserve: %v", err)
 	}
 	q.Take()
-	if err := q.Push(proposalOf(1), Rank{Priority: true}); err != nil {
+	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); err != nil {
 		t.Errorf("after a batch was taken: %v", err)
 	}
 }
 
-func TestWhatKeepsOrFreesALeaseIsVital(t *testing.T) {
-	vitals := map[lease.Op]bool{lease.OpRenew: true, lease.OpRenewLease: true, lease.OpKeepAlive: true, lease.OpResume: true,
+func TestHasPriority_CoversRenewalsAndReleases(t *testing.T) {
+	wantPriority := map[lease.Op]bool{lease.OpRenew: true, lease.OpRenewLease: true, lease.OpKeepAlive: true, lease.OpResume: true,
 		lease.OpRelease:     true,
 		lease.OpRevokeLease: true, lease.OpEndWait: true, lease.OpDisconnect: true, lease.OpDetach: true, lease.OpOpenSession: true}
 	for op := lease.OpOpenSession; op <= lease.OpResume; op++ {
-		if HasPriority(op) != vitals[op] {
+		if HasPriority(op) != wantPriority[op] {
 			t.Errorf("operation %d: vital %v", op, HasPriority(op))
 		}
 	}
 }
 
-func TestBatchIsBoundedByCountAndBytesAndKeepsTheOrder(t *testing.T) {
+func TestQueue_Take_IsFIFOAndBoundedByCountAndBytes(t *testing.T) {
 	q := NewQueue()
 	var pushed []*Proposal
 	for range maxBatchCommands + 5 {
-		pushed = append(pushed, proposalOf(1))
-		q.Push(pushed[len(pushed)-1], Rank{})
+		pushed = append(pushed, newTestProposal(1))
+		q.Push(pushed[len(pushed)-1], QueueOptions{})
 	}
 	batch := q.Take()
 	if len(batch) != maxBatchCommands {
@@ -76,9 +76,9 @@ func TestBatchIsBoundedByCountAndBytesAndKeepsTheOrder(t *testing.T) {
 	}
 
 	for range 3 {
-		q.Push(proposalOf(maxBatchBytes/2+1), Rank{})
+		q.Push(newTestProposal(maxBatchBytes/2+1), QueueOptions{})
 	}
-	q.Push(proposalOf(2*maxBatchBytes), Rank{}) // one that is too large goes alone
+	q.Push(newTestProposal(2*maxBatchBytes), QueueOptions{}) // an oversized command gets a batch of its own
 	for i, want := range []int{1, 1, 1, 1, 0} {
 		if n := len(q.Take()); n != want {
 			t.Errorf("batch %d has %d commands, want %d", i, n, want)
@@ -86,12 +86,12 @@ func TestBatchIsBoundedByCountAndBytesAndKeepsTheOrder(t *testing.T) {
 	}
 }
 
-// A cancelled command is in no batch, and one in a batch cannot be cancelled.
-func TestCancelAndSealExcludeEachOther(t *testing.T) {
+// A canceled command never appears in a batch, and a command in a batch cannot be canceled.
+func TestQueue_CancelAndTake_AreMutuallyExclusive(t *testing.T) {
 	q := NewQueue()
-	a, b := proposalOf(1), proposalOf(1)
-	q.Push(a, Rank{})
-	q.Push(b, Rank{})
+	a, b := newTestProposal(1), newTestProposal(1)
+	q.Push(a, QueueOptions{})
+	q.Push(b, QueueOptions{})
 	if !a.Claim() || a.Claim() {
 		t.Error("a waiting command could not be cancelled once")
 	}
@@ -103,18 +103,19 @@ func TestCancelAndSealExcludeEachOther(t *testing.T) {
 	}
 }
 
-// Commands that wait when a leadership ends were never proposed. Each caller is told so once.
-func TestClosedQueueFailsWhatWaitsWithNothingHappened(t *testing.T) {
+// Commands that are still queued when a leader's term is over were never proposed. Each caller is notified of that
+// exactly once.
+func TestQueue_Close_FailsPendingAsNotApplied(t *testing.T) {
 	q := NewQueue()
-	heard := map[string]int{}
+	calls := map[string]int{}
 	add := func(name string) *Proposal {
 		p := &Proposal{Command: []byte{1}, Done: func(_ lease.Result, err error) {
-			heard[name]++
+			calls[name]++
 			if !errors.Is(err, ErrNotApplied) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}}
-		if err := q.Push(p, Rank{}); err != nil {
+		if err := q.Push(p, QueueOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		return p
@@ -124,25 +125,25 @@ func TestClosedQueueFailsWhatWaitsWithNothingHappened(t *testing.T) {
 	add("waiting")
 	add("cancelled").Claim()
 	q.Close(ErrNotLeader)
-	if heard["waiting"] != 1 || heard["sealed"] != 0 || heard["cancelled"] != 0 {
-		t.Errorf("heard: %v", heard)
+	if calls["waiting"] != 1 || calls["sealed"] != 0 || calls["cancelled"] != 0 {
+		t.Errorf("heard: %v", calls)
 	}
-	if err := q.Push(proposalOf(1), Rank{Priority: true}); !errors.Is(err, ErrNotApplied) {
+	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); !errors.Is(err, ErrNotApplied) {
 		t.Errorf("a closed queue took a command: %v", err)
 	}
 }
 
-func TestReached_EnoughCommandsWait_HasValue(t *testing.T) {
+func TestNotifyAtLen_EnoughCommands_IsSignaled(t *testing.T) {
 	q := NewQueue()
-	q.Push(proposalOf(1), Rank{})
-	reached := q.Reached(3)
-	q.Push(proposalOf(1), Rank{})
+	q.Push(newTestProposal(1), QueueOptions{})
+	reached := q.NotifyAtLen(3)
+	q.Push(newTestProposal(1), QueueOptions{})
 	select {
 	case <-reached:
 		t.Fatal("2 commands count as 3")
 	default:
 	}
-	q.Push(proposalOf(1), Rank{Priority: true})
+	q.Push(newTestProposal(1), QueueOptions{Priority: true})
 	<-reached
-	<-q.Reached(3) // they still wait
+	<-q.NotifyAtLen(3) // the commands are still queued
 }

@@ -16,158 +16,158 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// Config configures a replica. All fields except Tune and Spy are required.
+// Config configures a replica. All fields except Tune and TestHooks are required.
 type Config struct {
 	ID       raft.ServerID
 	Dir      *store.Dir
 	Timing   Timing
-	Settings lease.Settings // of a new group
+	Settings lease.Settings // initial settings for a new cluster
 	Clock    Clock
 	Recorder Recorder
 	Log      *slog.Logger
-	Fatal    func(error) // the process must end
+	Fatal    func(error) // must terminate the process
 	Observer Observer
 	Feed     Feed
-	Seen     func(id string, at time.Time) // a peer was alive at a time
+	Seen     func(id string, at time.Time) // reports that a peer was alive at the given time
 
-	Tune func(*raft.Config) // tests: smaller snapshots; may be nil
-	Spy  Spy                // tests
+	Tune      func(*raft.Config) // lets tests adjust raft's configuration; may be nil
+	TestHooks TestHooks          // for tests only
 }
 
-// Group connects a replica with the rest of its node. All methods are called concurrently. They
-// must not block, except Lead.
-type Group interface {
-	// Leader returns the ID of the Raft leader, by this node's raft or by what others say; empty if
-	// none is known.
+// Hooks connects a replica to the rest of its node. The methods are called concurrently, and all except Lead must not
+// block.
+type Hooks interface {
+	// Leader returns the ID of the leader according to the local raft instance or other nodes, or "" if it is
+	// unknown.
 	Leader() string
 	// LeaderChanged is called after each change of the Raft leader, or of its readiness.
 	LeaderChanged()
 	// NameOf returns the name of a node, for logs.
 	NameOf(id string) string
-	// Successor returns the voter to which this Raft leader hands over; empty if there is none.
-	Successor(c raft.Configuration) raft.ServerID
-	// Lead does the work of a Raft leader for the group's members until ctx ends.
-	Lead(ctx context.Context, l *Leadership)
-	// Restart asks for a call of Stop and Start, because raft cannot recover otherwise. It must not
-	// wait for them.
+	// TransferTarget returns the voter to transfer leadership to, or "" if there is none.
+	TransferTarget(c raft.Configuration) raft.ServerID
+	// Lead manages the cluster's membership on the leader until ctx is done.
+	Lead(ctx context.Context, l *LeaderTerm)
+	// Restart requests a call to Stop and Start, because raft cannot recover otherwise. It must not wait for the
+	// restart.
 	Restart(reason string)
 }
 
-// Replica is this node's copy of the replicated state, and its part in Raft. An agent has no part
-// in Raft: raft is started and stopped with the node's role. Start and Stop must not run
-// concurrently; all other methods may.
+// Replica is this node's copy of the replicated state, together with its Raft instance. A proxy does not run raft, so
+// raft is started and stopped as the node's role changes. Start and Stop must not be called concurrently with each
+// other; all other methods are safe for concurrent use.
 type Replica struct {
-	*machine
+	*fsm
 	cfg     Config
 	raftLog hclog.Logger
-	port    *peer.Port // see Connect
-	group   Group
+	port    *peer.Mux // see Connect
+	hooks   Hooks
 
-	member     atomic.Pointer[Member]     // nil while this node is an agent
-	leadership atomic.Pointer[Leadership] // while this node is Raft leader and ready
-	unfit      atomic.Pointer[unfit]      // nil if this node could serve in each of its terms
-	answered   sync.Map                   // by peer ID: when it last answered an AppendEntries, by the boot clock
-	observed   Notifier                   // has a value when raft has changed its state or its leader, or the leader is gone
+	instance     atomic.Pointer[Instance]        // nil while this node is a proxy
+	activeTerm   atomic.Pointer[LeaderTerm]      // non-nil while this node is the leader and ready to serve
+	initErr      atomic.Pointer[leaderInitError] // the last failure to initialize as leader, if any
+	lastAck      sync.Map                        // peer ID to boot clock send time of its last acknowledged AppendEntries
+	stateChanged Notifier                        // signaled when raft's state or leader changes, or the leader is down
 }
 
-// New returns a replica without a part in Raft.
+// New returns a replica that is not running raft yet.
 func New(cfg Config) *Replica {
-	r := &Replica{cfg: cfg, observed: NewNotifier(), raftLog: newRaftLogger(cfg.Log)}
-	r.machine = newMachine(&cfg)
-	r.machine.trim = r.trim
+	r := &Replica{cfg: cfg, stateChanged: NewNotifier(), raftLog: newRaftLogger(cfg.Log)}
+	r.fsm = newFSM(&cfg)
+	r.fsm.setTrailingLogs = r.reloadTrailingLogs
 	return r
 }
 
-// Connect sets the peer port of this node, and its group. Call it once, before Start.
-func (r *Replica) Connect(port *peer.Port, g Group) { r.port, r.group = port, g }
+// Connect sets the node's peer port and hooks. It must be called once, before Start.
+func (r *Replica) Connect(port *peer.Mux, g Hooks) { r.port, r.hooks = port, g }
 
-// Member returns this node's part in Raft; nil while it is an agent or has not joined.
-func (r *Replica) Member() *Member { return r.member.Load() }
+// Instance returns the running Raft instance, or nil if this node is a proxy or has not joined.
+func (r *Replica) Instance() *Instance { return r.instance.Load() }
 
-// Leading returns this node's leadership if it is the Raft leader and ready to serve.
-func (r *Replica) Leading() *Leadership { return r.leadership.Load() }
+// Leading returns the current term if this node is the leader and ready to serve, and nil otherwise.
+func (r *Replica) Leading() *LeaderTerm { return r.activeTerm.Load() }
 
 // IsRaftLeader reports whether this node is the Raft leader, even if it is not yet ready to serve.
 func (r *Replica) IsRaftLeader() bool {
-	m := r.Member()
+	m := r.Instance()
 	return m != nil && m.IsRaftLeader()
 }
 
-// Start starts raft on the data directory. Until then the peer port refuses vote requests (guard
-// 4). When ctx ends, the node stops leading. The caller must still call Stop.
+// Start starts raft on the data directory. Until then the peer port rejects vote requests, so that a node with an
+// empty disk cannot vote. When ctx is done the node stops leading, but the caller must still call Stop.
 func (r *Replica) Start(ctx context.Context) error {
 	logs, stable, log := r.cfg.Dir.RaftStores()
 	snapshots, err := r.cfg.Dir.Snapshots()
 	if err != nil {
 		return err
 	}
-	m := &Member{id: r.cfg.ID, config: r.raftConfig(), log: log, machine: r.machine,
+	m := &Instance{id: r.cfg.ID, config: r.raftConfig(), log: log, fsm: r.fsm,
 		down: make(chan struct{}), transfer: make(chan struct{}, 1)}
-	m.heard.term, m.startIndex = r.cfg.Dir.Reach()
-	m.Transport, err = peer.NewTransport(peer.TransportConfig{Port: r.port, ID: r.cfg.ID, Store: log, Log: r.raftLog,
-		ConnectTimeout: r.cfg.Timing.Election / 2, OnStaleRaft: r.group.Restart, OnLeaderGone: r.observed.Notify,
-		Boot: r.cfg.Clock.Boot, BeforeSend: r.cfg.Dir.SaveTerm, Replaying: r.Replaying,
+	m.leaderTime.term, m.startIndex = r.cfg.Dir.StoredTermAndIndex()
+	m.Transport, err = peer.NewTransport(peer.TransportConfig{Mux: r.port, ID: r.cfg.ID, Store: log, Log: r.raftLog,
+		ConnectTimeout: r.cfg.Timing.Election / 2, OnStaleRaft: r.hooks.Restart, OnLeaderDown: r.stateChanged.Notify,
+		BootTime: r.cfg.Clock.Boot, BeforeSend: r.cfg.Dir.SaveTerm, Replaying: r.Replaying,
 		ClusterTime: func(term uint64) int64 {
-			now, _ := m.heard.lead(term)
+			now, _ := m.leaderTime.startLeading(term)
 			return int64(now)
 		},
-		OnClusterTime: func(term uint64, now int64) { m.heard.note(term, lease.Time(now)) }})
+		OnClusterTime: func(term uint64, now int64) { m.leaderTime.record(term, lease.Time(now)) }})
 	if err != nil {
 		return err
 	}
-	known := noting{snapshots, &m.configured, &m.gaps}
-	if err := errors.Join(checkReadable(logs, snapshots, &m.gaps), known.learn()); err != nil {
+	trackingStore := configTrackingStore{snapshots, &m.committedConfig, &m.gaps}
+	if err := errors.Join(checkReadable(logs, snapshots, &m.gaps), trackingStore.loadConfigs()); err != nil {
 		return errors.Join(err, m.Transport.Close())
 	}
-	r.machine.configured, r.machine.awaitDurable = m.configured.note, log.AwaitDurable
-	log.Hold(m.Transport.Lacking)
+	r.fsm.onConfig, r.fsm.awaitDurable = m.committedConfig.record, log.AwaitDurable
+	log.SetCompactionFloor(m.Transport.MinNeededIndex)
 	var started atomic.Pointer[raft.Raft]
-	log.SyncLater(func(entries []*raft.Log) bool { return syncsLater(started.Load(), entries) })
-	m.Raft, err = raft.NewRaft(m.config, r.machine, gapLog{logs, &m.gaps}, stable, known, m.Transport)
+	log.SetDeferredSync(func(entries []*raft.Log) bool { return canSyncAsync(started.Load(), entries) })
+	m.Raft, err = raft.NewRaft(m.config, r.fsm, gapTrackingLog{logs, &m.gaps}, stable, trackingStore, m.Transport)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), m.Transport.Close())
 	}
 	started.Store(m.Raft)
 	m.Transport.Bind(peer.MemberView{Raft: m.Raft})
-	m.Transport.Observe(r.observe)
+	m.Transport.OnSuccess(r.recordAck)
 	m.Raft.RegisterObserver(raft.NewObserver(nil, false, r.wakeMonitor))
 	ctx, cancel := context.WithCancel(ctx)
 	m.cancel = cancel
-	r.member.Store(m)
-	m.work.Go(func() { r.monitor(ctx, m) })
-	if c, _ := m.Configuration(); len(c.Servers) == 1 && c.Servers[0].ID == r.cfg.ID && r.cfg.Dir.Boot() == 1 {
-		m.work.Go(m.Transport.Campaign) // no other node can lead, so do not wait for the heartbeat timeout
+	r.instance.Store(m)
+	m.wg.Go(func() { r.runMonitor(ctx, m) })
+	if c, _ := m.Configuration(); len(c.Servers) == 1 && c.Servers[0].ID == r.cfg.ID && r.cfg.Dir.BootCount() == 1 {
+		m.wg.Go(m.Transport.Campaign) // no other node can lead, so do not wait for the heartbeat timeout
 	}
 	r.cfg.Log.Info("this node is a member", "id", r.cfg.ID, "last_index", m.Raft.LastIndex())
 	return nil
 }
 
-// Stop ends this node's part in Raft. Unless keepState is set, the state is emptied: a later Start
-// applies the log again.
+// Stop shuts down raft. Unless keepState is set, it also clears the state, because a later Start applies the log
+// again.
 func (r *Replica) Stop(keepState bool) error {
-	m := r.member.Swap(nil)
+	m := r.instance.Swap(nil)
 	if m == nil {
 		return nil
 	}
 	m.cancel()
-	m.endTransfer()
+	m.awaitTransfer()
 	err := errors.Join(m.Raft.Shutdown().Error(), m.Transport.Close())
 	close(m.down)
-	m.work.Wait()
+	m.wg.Wait()
 	if !keepState {
-		r.machine.reset()
-		r.group.LeaderChanged()
+		r.fsm.reset()
+		r.hooks.LeaderChanged()
 	}
 	return err
 }
 
-// observe is called for each AppendEntries that a peer answered with success. The peer counts as
-// alive when the request was sent, because the answer may have been delayed.
-func (r *Replica) observe(peer raft.ServerID, term, number uint64, sent time.Duration) {
-	r.cfg.Seen(string(peer), r.since(sent))
-	r.answered.Store(peer, sent)
-	if l := r.leadership.Load(); l != nil {
-		l.confirms.observe(peer, term, number)
+// recordAck is called for each successful AppendEntries response. The peer is considered alive as of the time the
+// request was sent, because the response may have been delayed.
+func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.Duration) {
+	r.cfg.Seen(string(peer), r.fromBootTime(sent))
+	r.lastAck.Store(peer, sent)
+	if l := r.activeTerm.Load(); l != nil {
+		l.verifier.recordAck(peer, term, number)
 	}
 }
 
@@ -176,109 +176,109 @@ func (r *Replica) observe(peer raft.ServerID, term, number uint64, sent time.Dur
 func (r *Replica) wakeMonitor(o *raft.Observation) bool {
 	switch o.Data.(type) {
 	case raft.LeaderObservation, raft.RaftState:
-		r.observed.Notify()
+		r.stateChanged.Notify()
 	}
 	return false
 }
 
-// Life returns the progress of this node's data directory, which peers remember (guard 15).
-func (r *Replica) Life() peer.Life {
-	l := peer.Life{Boot: r.cfg.Dir.Boot()}
-	if m := r.Member(); m != nil {
-		l.Term, l.Committed = r.cfg.Dir.StoredTerm(), m.Committed() // a crash undoes neither
+// Incarnation returns the progress of this node's data directory. Peers remember it to detect a directory that was
+// copied or rolled back.
+func (r *Replica) Incarnation() peer.Incarnation {
+	l := peer.Incarnation{BootCount: r.cfg.Dir.BootCount()}
+	if m := r.Instance(); m != nil {
+		l.Term, l.Committed = r.cfg.Dir.StoredTerm(), m.Committed() // both survive a crash
 		l.LastIndex = max(m.Raft.LastIndex(), l.Committed)
 		return l
 	}
-	// Without raft, read the progress from the disk. Peers refuse a node that reports less than
+	// raft is not running, so read the progress from disk. Peers reject a node that reports less progress than
 	// before.
-	l.Term, l.LastIndex = r.cfg.Dir.Reach()
+	l.Term, l.LastIndex = r.cfg.Dir.StoredTermAndIndex()
 	return l
 }
 
-// startLeadership runs a leadership in the background. The returned function ends it and waits.
-func (r *Replica) startLeadership(ctx context.Context, l *Leadership) (stop func()) {
+// startLeaderTerm initializes and runs l in the background. The returned function stops it and waits for it to exit.
+func (r *Replica) startLeaderTerm(ctx context.Context, l *LeaderTerm) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		level := lease.Level(1)
-		if founded := r.cfg.Dir.Membership().Promise; founded != nil {
-			level = min(lease.Level(founded.Level), lease.NewestLevel()) // this sidecar may have gone back
+		if vote := r.cfg.Dir.Membership().Promise; vote != nil {
+			level = min(lease.Level(vote.Level), lease.NewestLevel()) // this node may have been downgraded
 		}
-		stopYielding := r.yieldWhileReplaying(ctx, l.Member)
+		stopYielding := r.yieldWhileReplaying(ctx, l.Instance)
 		err := l.prepare(ctx, r.cfg.Settings, level)
 		if stopYielding(); err != nil {
-			r.cannotServe(ctx, l, err)
+			r.handleInitError(ctx, l, err)
 			return
 		}
-		r.leadership.Store(l)
-		r.machine.leading.Store(l.Term)
-		r.group.LeaderChanged()
-		var kept sync.WaitGroup
-		kept.Go(func() { r.group.Lead(ctx, l) })
-		defer kept.Wait()
+		r.activeTerm.Store(l)
+		r.fsm.leaderTerm.Store(l.Term)
+		r.hooks.LeaderChanged()
+		var wg sync.WaitGroup
+		wg.Go(func() { r.hooks.Lead(ctx, l) })
+		defer wg.Wait()
 		l.run(ctx)
 		cancel()
 	}()
 	return func() {
 		retire := func() {
-			if r.leadership.CompareAndSwap(l, nil) {
-				if at, known := r.majorityContact(); known {
-					l.Member.fresh.led(at)
+			if r.activeTerm.CompareAndSwap(l, nil) {
+				if at, known := r.lastQuorumContact(); known {
+					l.Instance.staleness.recordLeadership(at)
 				}
 			}
-			r.machine.leading.Store(0)
+			r.fsm.leaderTerm.Store(0)
 		}
 		retire()
 		cancel()
 		<-done
-		retire()                       // it may have begun to serve just now
-		r.machine.Watchers.NotifyAll() // watchers must ask the next Raft leader
-		r.group.LeaderChanged()
+		retire()                   // the term may have started serving in the meantime
+		r.fsm.Watchers.NotifyAll() // watchers must register with the next leader
+		r.hooks.LeaderChanged()
 	}
 }
 
-// cannotServe ends a leadership that could not begin, and hands over to another voter.
-func (r *Replica) cannotServe(ctx context.Context, l *Leadership, err error) {
-	defer l.setOver()
-	if ctx.Err() != nil || !l.Current() || errors.Is(err, ErrNotApplied) {
+// handleInitError stops a term that failed to initialize and transfers leadership to another voter.
+func (r *Replica) handleInitError(ctx context.Context, l *LeaderTerm, err error) {
+	defer l.cancelTerm()
+	if ctx.Err() != nil || !l.IsCurrent() || errors.Is(err, ErrNotApplied) {
 		return
 	}
-	l.failed.Store(true)
+	l.initFailed.Store(true)
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		r.countRefusal(l)
+		r.countRejection(l)
 		return
 	}
-	r.unfit.Store(&unfit{l, err.Error()})
+	r.initErr.Store(&leaderInitError{l, err.Error()})
 	r.cfg.Log.Error("cannot serve as Raft leader", "term", l.Term, "err", err)
-	r.HandOver(ctx)
+	r.TransferLeadership(ctx)
 }
 
-// countRefusal restarts raft if it goes on refusing entries because it hands leadership over. A
-// transfer ends within about an election timeout, unless the replication to the chosen follower
-// hangs: then raft waits forever, still leads, and refuses every entry (guard 7, hashicorp/raft
-// #696).
-func (r *Replica) countRefusal(l *Leadership) {
-	s := &l.Member.refusals
+// countRejection restarts raft if it keeps rejecting entries because a leadership transfer is in progress. A transfer
+// normally finishes within about an election timeout. If replication to the target hangs, however, raft waits
+// forever, remains the leader and rejects every entry (hashicorp/raft#696).
+func (r *Replica) countRejection(l *LeaderTerm) {
+	s := &l.Instance.rejections
 	if s.term != l.Term {
 		s.term, s.times = l.Term, 0
 	}
-	if s.times++; s.times > transferTries {
-		r.group.Restart("it has refused every entry since it tried to hand leadership over")
+	if s.times++; s.times > maxTransferRejections {
+		r.hooks.Restart("it has refused every entry since it tried to hand leadership over")
 	}
 }
 
-// unfit is a term in which this node was elected Raft leader and could not serve.
-type unfit struct {
-	leadership *Leadership
-	reason     string
+// leaderInitError records a term in which this node was elected but failed to start serving.
+type leaderInitError struct {
+	term   *LeaderTerm
+	reason string
 }
 
-// Unfit returns why this node, though elected Raft leader, cannot serve; empty if it can, or is not
-// the leader.
-func (r *Replica) Unfit() string {
-	u := r.unfit.Load()
-	if u == nil || r.Leading() != nil || !u.leadership.Current() {
+// LeaderInitError returns the reason why this node cannot serve although it is the elected leader. It returns "" if
+// the node is serving or is not the leader.
+func (r *Replica) LeaderInitError() string {
+	u := r.initErr.Load()
+	if u == nil || r.Leading() != nil || !u.term.IsCurrent() {
 		return ""
 	}
 	return u.reason

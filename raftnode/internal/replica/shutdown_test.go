@@ -11,26 +11,25 @@ import (
 	"github.com/sidelock/sidelock/internal/store"
 )
 
-// stuckMachine does not come back from an entry.
-type stuckMachine struct{ entered, goOn chan struct{} }
+// blockingFSM blocks in Apply until unblock is closed.
+type blockingFSM struct{ entered, unblock chan struct{} }
 
-func (m *stuckMachine) Apply(*raft.Log) any {
+func (m *blockingFSM) Apply(*raft.Log) any {
 	close(m.entered)
-	<-m.goOn
+	<-m.unblock
 	return nil
 }
-func (m *stuckMachine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
-func (m *stuckMachine) Restore(io.ReadCloser) error         { return errors.New("none") }
+func (m *blockingFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
+func (m *blockingFSM) Restore(io.ReadCloser) error         { return errors.New("none") }
 
-// TestEntryThatRaftForgetsAtItsEndIsAnswered: one waits for the state machine when raft is shut
-// down, and raft answers it never.
-func TestEntryThatRaftForgetsAtItsEndIsAnswered(t *testing.T) {
+// raft never completes the future of an entry that is waiting for the state machine at shutdown.
+func TestFailOnShutdown_PendingEntry_ReturnsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := raft.NewInmemStore()
 		addr, transport := raft.NewInmemTransport("")
 		c := raft.DefaultConfig()
 		c.LocalID, c.LogLevel = "n", "OFF"
-		m := &stuckMachine{make(chan struct{}), make(chan struct{})}
+		m := &blockingFSM{make(chan struct{}), make(chan struct{})}
 		servers := raft.Configuration{Servers: []raft.Server{{ID: "n", Address: addr}}}
 		if err := raft.BootstrapCluster(c, store, store, raft.NewInmemSnapshotStore(), transport, servers); err != nil {
 			t.Fatal(err)
@@ -44,55 +43,55 @@ func TestEntryThatRaftForgetsAtItsEndIsAnswered(t *testing.T) {
 		failOnShutdown(r.Apply([]byte("stays"), time.Second), down)
 		<-m.entered
 		forgotten := failOnShutdown(r.Barrier(time.Second), down)
-		answer := make(chan error, 1)
-		go func() { answer <- forgotten.Error() }()
-		synctest.Wait() // it is committed, and waits for the state machine
-		over := r.Shutdown()
+		errCh := make(chan error, 1)
+		go func() { errCh <- forgotten.Error() }()
+		synctest.Wait() // the entry is committed and waiting for the state machine
+		shutdown := r.Shutdown()
 		close(down)
-		if err := <-answer; !errors.Is(err, raft.ErrRaftShutdown) {
+		if err := <-errCh; !errors.Is(err, raft.ErrRaftShutdown) {
 			t.Errorf("it is answered with %v", err)
 		}
-		close(m.goOn)
-		if err := over.Error(); err != nil {
+		close(m.unblock)
+		if err := shutdown.Error(); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// Raft is shut down before it has read a call of VerifyLeader. The goroutine that waits for the
-// answer must end, or it keeps the whole of the old raft in memory. Raft takes such a call by
-// chance, so there are several.
-func TestConfirm_RaftShutDown_LeavesNoGoroutine(t *testing.T) {
+// raft shuts down before it has received a VerifyLeader call. The goroutine waiting for the result must exit, or it
+// would keep the whole old raft instance in memory. Whether raft accepts such a call is random, so the test makes
+// several.
+func TestVerifyLeader_RaftShutDown_LeaksNoGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := raft.NewInmemStore()
 		_, transport := raft.NewInmemTransport("")
 		c := raft.DefaultConfig()
 		c.LocalID, c.LogLevel = "n", "OFF"
-		r, err := raft.NewRaft(c, new(stuckMachine), store, store, raft.NewInmemSnapshotStore(), transport)
+		r, err := raft.NewRaft(c, new(blockingFSM), store, store, raft.NewInmemSnapshotStore(), transport)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := r.Shutdown().Error(); err != nil {
 			t.Fatal(err)
 		}
-		m := &Member{Raft: r, down: make(chan struct{})}
-		var all []*confirmer
+		m := &Instance{Raft: r, down: make(chan struct{})}
+		var verifiers []*leaderVerifier
 		for range 20 {
-			all = append(all, newConfirmer(m, "n", 1, confirmTimeout))
-			all[len(all)-1].kick()
+			verifiers = append(verifiers, newLeaderVerifier(m, "n", 1, verifyTimeout))
+			verifiers[len(verifiers)-1].triggerHeartbeats()
 		}
 		close(m.down)
 		synctest.Wait()
-		for i, one := range all {
-			if one.kicked.Load() {
+		for i, v := range verifiers {
+			if v.heartbeatPending.Load() {
 				t.Errorf("call %d still waits for an answer", i)
 			}
 		}
 	})
 }
 
-// With BatchApplyCh raft never answers the futures that it has queued at its shutdown (guard 8).
-func TestRaftConfig_QueuesNoEntries(t *testing.T) {
+// With BatchApplyCh, raft never completes the futures that are still queued at shutdown.
+func TestRaftConfig_DisablesBatchApplyCh(t *testing.T) {
 	dir, err := store.Open(t.TempDir(), store.Options{Fatal: func(err error) { t.Error(err) }})
 	if err != nil {
 		t.Fatal(err)

@@ -9,18 +9,18 @@ import (
 
 // Timing is a set of Raft's timeouts.
 type Timing struct {
-	Name        string
-	Heartbeat   time.Duration // a follower without a heartbeat for so long asks for an election
-	Pace        time.Duration // a leader sends a heartbeat every 0.1 to 0.2 of it
-	Election    time.Duration // a candidate without a majority for so long tries again
-	LeaderLease time.Duration // a leader without a majority for so long steps down
-	MinTTL      time.Duration // the shortest useful TTL: at least twice Election
-	Travel      time.Duration // see peer.Port.Within
+	Name            string
+	Heartbeat       time.Duration // a follower starts an election after this long without a heartbeat
+	LeaderHeartbeat time.Duration // the leader sends a heartbeat every 10% to 20% of this
+	Election        time.Duration // a candidate retries after this long without a quorum
+	LeaderLease     time.Duration // the leader steps down after this long without a quorum
+	MinTTL          time.Duration // the shortest useful TTL: at least twice Election
+	RTTAllowance    time.Duration // added to network timeouts; see peer.Mux.WithRTT
 }
 
 const ms = time.Millisecond
 
-// maxRoundTrip is the longest round trip between two nodes that wan supports.
+// maxRoundTrip is the longest round-trip time between two nodes that the WAN profile supports.
 const maxRoundTrip = 600 * ms
 
 // The timing profiles.
@@ -28,7 +28,7 @@ var (
 	Fast = Timing{"fast", 250 * ms, 450 * ms, 250 * ms, 200 * ms, time.Second, 0}
 	LAN  = Timing{"lan", 500 * ms, 1150 * ms, 500 * ms, 450 * ms, time.Second, 0}
 	WAN  = Timing{"wan", 2 * time.Second, 2 * time.Second, 2 * time.Second, 2 * time.Second, 5 * time.Second,
-		4 * maxRoundTrip} // a probe takes four
+		4 * maxRoundTrip} // a probe takes four round trips
 )
 
 // TimingByName returns the profile fast, lan or wan.
@@ -49,9 +49,9 @@ func (r *Replica) raftConfig() *raft.Config {
 	c.CommitTimeout = commitTimeout
 	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotInterval, snapshotThreshold, trailingLogs
 	c.MaxAppendEntries = maxAppendEntries
-	c.BatchApplyCh = false // guard 8: futures can hang at shutdown with it
+	c.BatchApplyCh = false // if enabled, futures can hang at shutdown
 	c.NoLegacyTelemetry = true
-	c.ShutdownOnRemove = false // the node becomes an agent instead
+	c.ShutdownOnRemove = false // the node becomes a proxy instead
 	c.Logger = r.raftLog
 	if r.cfg.Tune != nil {
 		r.cfg.Tune(c)

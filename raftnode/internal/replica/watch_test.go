@@ -6,20 +6,20 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-func TestWatcherIsWokenOnceByWhatConcernsIt(t *testing.T) {
+func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 	w := NewWatchers()
 	count := map[string]int{}
-	add := func(who string, at Key) *Watcher {
-		return w.Add(Watch{Key: at, Standing: lease.Waiting}, func() { count[who]++ })
+	add := func(who string, at WatchKey) *Watcher {
+		return w.Add(Watch{WatchKey: at, Standing: lease.Waiting}, func() { count[who]++ })
 	}
-	mine := Key{lease.Locks, "l", "lease-1"}
-	add("mine", mine)
-	add("also mine", mine)
-	add("other name", Key{lease.Locks, "m", "lease-1"})
-	add("other lease", Key{lease.Locks, "l", "lease-2"})
-	add("election", Key{lease.Elections, "l", "lease-1"})
-	gone := add("gone", mine)
-	w.Remove(gone)
+	key := WatchKey{lease.Locks, "l", "lease-1"}
+	add("mine", key)
+	add("also mine", key)
+	add("other name", WatchKey{lease.Locks, "m", "lease-1"})
+	add("other lease", WatchKey{lease.Locks, "l", "lease-2"})
+	add("election", WatchKey{lease.Elections, "l", "lease-1"})
+	removed := add("gone", key)
+	w.Remove(removed)
 
 	granted := []lease.Event{{Kind: lease.EventGranted, Space: lease.Locks, Name: "l", Lease: "lease-1"}}
 	w.Notify([]lease.Event{{Kind: lease.EventQueued, Space: lease.Locks, Name: "l", Lease: "lease-1"}})
@@ -41,31 +41,31 @@ func TestWatcherIsWokenOnceByWhatConcernsIt(t *testing.T) {
 	if count["gone"] != 0 || len(w.byKey) != 0 {
 		t.Errorf("%d spots are left, and who had gone was woken %d times", len(w.byKey), count["gone"])
 	}
-	w.Remove(gone)
+	w.Remove(removed)
 }
 
-func TestWatcherIsWokenByNewsAlone(t *testing.T) {
-	mine := Key{lease.Locks, "l", "lease-1"}
+func TestWatchers_AlreadySeenEvent_DoesNotNotify(t *testing.T) {
+	key := WatchKey{lease.Locks, "l", "lease-1"}
 	for _, c := range []struct {
 		what string
 		i    Watch
 		kind lease.EventKind
 		want bool
 	}{
-		{"a waiter is granted", Watch{Key: mine, Standing: lease.Waiting}, lease.EventGranted, true},
-		{"a holder's own grant, applied late", Watch{Key: mine, Standing: lease.Holding}, lease.EventGranted, false},
-		{"a holder is forced out", Watch{Key: mine, Standing: lease.Holding}, lease.EventForced, true},
-		{"a holder expires", Watch{Key: mine, Standing: lease.Holding}, lease.EventExpired, true},
-		{"somebody comes to a name", Watch{Key: Key{lease.Locks, "l", ""}}, lease.EventQueued, true},
-		{"somebody is granted a name", Watch{Key: Key{lease.Locks, "l", ""}}, lease.EventGranted, true},
+		{"a waiter is granted", Watch{WatchKey: key, Standing: lease.Waiting}, lease.EventGranted, true},
+		{"a holder's own grant, applied late", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventGranted, false},
+		{"a holder is forced out", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventForceReleased, true},
+		{"a holder expires", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventExpired, true},
+		{"somebody comes to a name", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventQueued, true},
+		{"somebody is granted a name", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventGranted, true},
 	} {
 		w, woken := NewWatchers(), false
-		one := w.Add(c.i, func() { woken = true })
+		watcher := w.Add(c.i, func() { woken = true })
 		w.Notify([]lease.Event{{Kind: c.kind, Space: lease.Locks, Name: "l", Lease: "lease-1"}})
 		if woken != c.want {
 			t.Errorf("%s: woken %v", c.what, woken)
 		}
-		w.Remove(one)
+		w.Remove(watcher)
 		if len(w.byKey) != 0 {
 			t.Errorf("%s: a spot is left", c.what)
 		}

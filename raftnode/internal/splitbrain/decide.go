@@ -1,5 +1,6 @@
-// Package splitbrain decides what another group is to the group of this node. It has no I/O, no clock
-// and no log: package membership finds the facts, and acts on the verdict.
+// Package splitbrain decides how another cluster relates to this node's cluster, and therefore which of the two must
+// stop. It performs no I/O, reads no clock and does not log. Package membership gathers the observations and acts on
+// the result.
 package splitbrain
 
 import (
@@ -9,141 +10,140 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// Verdict is what the group of a node that answers is to the group of this node.
-type Verdict string
+// Relation describes how the cluster of a responding node relates to this node's cluster.
+type Relation string
 
-// The verdicts. The last four end this node, or make an agent leave its group.
+// The possible relations. The last four make this node shut down, or make a proxy leave its cluster.
 const (
-	Same      Verdict = "same"
-	Unrelated Verdict = "unrelated"
-	Ask       Verdict = "ask"     // look for the survivor, then decide again
-	Wait      Verdict = "wait"    // decide again later
-	Copy      Verdict = "copy"    // all disks of this group were copied: the copy ends
-	Stray     Verdict = "stray"   // recovered from a copied directory of this group, which continues
-	Unnamed   Verdict = "unnamed" // perhaps the successor: without a cluster name, an operator decides
+	Same                Relation = "same"
+	Unrelated           Relation = "unrelated"
+	ProbeSource         Relation = "ask"     // probe the recovery source, then decide again
+	Undecided           Relation = "wait"    // decide again later
+	Clone               Relation = "copy"    // the other cluster is a clone of all our disks and must stop
+	RecoveredFromCopy   Relation = "stray"   // recovered from a copy of one of our directories; we continue
+	PossibleReplacement Relation = "unnamed" // without a cluster name, an operator must decide
 
-	Successor Verdict = "successor" // has taken the place of this group
-	Original  Verdict = "original"  // this group is the copy
-	Rival     Verdict = "rival"     // works, and this group was recovered without need
-	Ended     Verdict = "ended"     // no group answers, and this one cannot return
+	Replacement Relation = "successor" // the other cluster has replaced this one
+	CloneSource Relation = "original"  // this cluster is a clone of the other
+	Conflicting Relation = "rival"     // the other cluster works; this one was recovered needlessly
+	ClusterLost Relation = "ended"     // no cluster responds, and this one cannot come back
 )
 
-// The times after which a node draws a conclusion from silence.
+// Timeouts after which a node draws conclusions from the absence of responses.
 const (
-	// Patience is how long a node waits for its Raft leader, its members or the survivor before it
-	// gives them up for another group. An election or a restart takes less.
-	Patience = 10 * time.Second
-	// EphemeralAfter is how long a group waits for a silent member without a permanent disk, and an
-	// agent for a group of such members.
-	EphemeralAfter = time.Minute
-	AskTimeout     = 500 * time.Millisecond // for the answers of others before a node decides
-	// AdmissionTimeout is how long a node waits to be taken in. The group may have lost its majority.
+	// GracePeriod is how long a node waits for its Raft leader, the other members or the recovery source before it
+	// abandons them for another cluster. It is longer than an election or a restart.
+	GracePeriod = 10 * time.Second
+	// EphemeralTimeout is how long a cluster waits for an unreachable member that has no persistent disk, and how
+	// long a proxy waits for a cluster of such members.
+	EphemeralTimeout = time.Minute
+	ProbeTimeout     = 500 * time.Millisecond // how long to wait for responses before deciding
+	// AdmissionTimeout is how long a node waits to be admitted to a cluster, which may have lost its quorum.
 	AdmissionTimeout = 30 * time.Second
-	// CopyConfirmed is how long a node meets an older copy of its group before it ends. A node that was
-	// cut off while its group began a new run forgets the old run sooner.
-	CopyConfirmed = 4 * time.Second
+	// CloneConfirmDelay is how long a node must keep seeing an older epoch of its own cluster before it shuts down. A
+	// node that was partitioned while its cluster started a new epoch stops advertising the old one sooner than that.
+	CloneConfirmDelay = 4 * time.Second
 
-	leaderProven = 1500 * time.Millisecond // by an answer of the Raft leader
-	// runSettles is how long a node keeps a new run to itself. All nodes of the group that knew the
-	// run before have then lost its leader.
-	runSettles = 2 * leaderProven
-	runKept    = runSettles + CopyConfirmed - time.Second // by a node without a Raft leader
+	leaderContactTTL = 1500 * time.Millisecond // how long a response proves that the leader is alive
+	// epochAnnounceDelay is how long a node waits before it advertises a new epoch. By then, every node that knew the
+	// previous epoch considers that epoch's leader lost.
+	epochAnnounceDelay = 2 * leaderContactTTL
+	leaderlessEpochTTL = epochAnnounceDelay + CloneConfirmDelay - time.Second // how long a leaderless node advertises its epoch
 )
 
-// Tell returns what a node tells its peers about the run of its group, which it has known for a time.
-// silence is the time since the Raft leader last answered.
-func Tell(r peer.Run, known, silence time.Duration) peer.Run {
-	if known < runSettles || silence > runKept {
-		return peer.Run{}
+// AdvertisedEpoch returns the epoch that a node advertises to its peers. age is how long the node has known the
+// epoch, and sinceLeaderContact is the time since the Raft leader last responded.
+func AdvertisedEpoch(epoch peer.Epoch, age, sinceLeaderContact time.Duration) peer.Epoch {
+	if age < epochAnnounceDelay || sinceLeaderContact > leaderlessEpochTTL {
+		return peer.Epoch{}
 	}
-	r.Led = silence < leaderProven
-	return r
+	epoch.HasLeader = sinceLeaderContact < leaderContactTTL
+	return epoch
 }
 
-// Facts are what a node knows about its group and another one, beside their identities.
-type Facts struct {
-	Recovered bool // this node was recovered, and its group has had no Raft leader since
-	Alone     bool // this node is the only member of its group
-	Agent     bool // this node is an agent of its group
-	Bound     bool // this agent has a log or a promise of its group
-	Ephemeral bool // no member of the group has a permanent disk
+// Observations holds what a node knows about its own cluster and another one, apart from their identities.
+type Observations struct {
+	Recovered  bool // this node was recovered and has had no Raft leader since
+	SoleMember bool // this node is the only member of its cluster
+	IsProxy    bool // this node is a proxy
+	HasState   bool // this proxy has a log or a bootstrap promise of its cluster
+	Ephemeral  bool // no member has a persistent disk
 
-	Led        bool          // the group of this node has a Raft leader
-	Leaderless time.Duration // since this node last had a Raft leader
-	Silent     time.Duration // since a member of the group last answered
+	HasLeader    bool          // this node's cluster has a Raft leader
+	SinceLeader  time.Duration // time since this node last had a Raft leader
+	SinceContact time.Duration // time since any member last responded
 
-	OtherLed bool          // the other group has a Raft leader
-	Only     bool          // no third group answers
-	Met      time.Duration // since the other group was first met, in a row
-	Last     Verdict       // the verdict before
+	OtherHasLeader bool          // the other cluster has a Raft leader
+	NoThirdCluster bool          // no third cluster responds
+	SinceFirstSeen time.Duration // how long the other cluster has been seen continuously
+	Previous       Relation      // result of the previous decision
 
-	// The survivor is the node whose directory was recovered. It was copied if the survivor is still
-	// alive in the group that was replaced.
-	Asked          bool // this node has looked for the survivor
-	Survivor       bool // the survivor is alive there
-	SurvivorSilent time.Duration
+	// The recovery source is the node whose data directory was recovered. If it is still alive in the replaced
+	// cluster, the recovery used a copy of its directory.
+	SourceProbed       bool // this node has probed the recovery source
+	SourceAlive        bool // the recovery source is alive in the replaced cluster
+	SinceSourceContact time.Duration
 }
 
-// Decide returns what the group of other is to own, this node's. If other has no cluster, no other
-// group answers.
-func Decide(own, other peer.Identity, f Facts) Verdict {
-	hasReplaced := slices.Contains(own.Ancestors, other.ClusterID) && f.OtherLed && f.Alone
+// Decide returns the relation of other's cluster to this node's cluster, own. An empty cluster ID in other means that
+// no other cluster responds.
+func Decide(own, other peer.Identity, obs Observations) Relation {
+	hasReplaced := slices.Contains(own.Ancestors, other.ClusterID) && obs.OtherHasLeader && obs.SoleMember
 	switch {
 	case other.ClusterID == "":
-		return f.alone()
+		return obs.classifyIsolated()
 	case other.ClusterID == own.ClusterID:
-		return compareRuns(own.Run, other.Run, f.Met)
-	case f.Recovered && f.OtherLed:
-		return Rival
+		return compareEpochs(own.Epoch, other.Epoch, obs.SinceFirstSeen)
+	case obs.Recovered && obs.OtherHasLeader:
+		return Conflicting
 	case slices.Contains(other.Ancestors, own.ClusterID):
-		return f.replaced()
-	case hasReplaced && !f.Asked:
-		return Ask
-	case hasReplaced && f.Survivor:
-		return Rival // if this group had other members, they would have its grants, and continue
-	case !f.Agent || f.Led || !f.Only || f.Silent < Patience:
+		return obs.classifyReplacement()
+	case hasReplaced && !obs.SourceProbed:
+		return ProbeSource
+	case hasReplaced && obs.SourceAlive:
+		return Conflicting // with more members, this cluster would keep its grants and continue
+	case !obs.IsProxy || obs.HasLeader || !obs.NoThirdCluster || obs.SinceContact < GracePeriod:
 		return Unrelated
 	case other.ClusterName == "" || other.ClusterName != own.ClusterName:
-		return Unnamed // another deployment can have taken over an address
+		return PossibleReplacement // another deployment may have taken over an address
 	}
-	return Successor
+	return Replacement
 }
 
-// compareRuns compares the runs of two nodes of one cluster. If both groups are alive, the younger one
-// ends.
-func compareRuns(own, other peer.Run, met time.Duration) Verdict {
+// compareEpochs compares the epochs of two nodes with the same cluster ID. If two clusters with that ID are alive,
+// the one with the younger epoch must stop.
+func compareEpochs(own, other peer.Epoch, sinceFirstSeen time.Duration) Relation {
 	switch {
-	case !own.IsOther(other):
+	case !own.Differs(other):
 		return Same
-	case other.Led && own.IsOlder(other):
-		return Copy
-	case other.Led && met >= CopyConfirmed:
-		return Original
+	case other.HasLeader && own.IsOlder(other):
+		return Clone
+	case other.HasLeader && sinceFirstSeen >= CloneConfirmDelay:
+		return CloneSource
 	}
-	return Wait
+	return Undecided
 }
 
-// replaced decides about a group that claims to have replaced this one by a recovery.
-func (f *Facts) replaced() Verdict {
+// classifyReplacement classifies a cluster that claims to have replaced this one through a recovery.
+func (obs *Observations) classifyReplacement() Relation {
 	switch {
-	case f.Last == Stray:
-		return Stray
-	case !f.Asked:
-		return Ask
-	case f.Survivor && f.Led:
-		return Stray
-	case !f.Led && f.Leaderless < Patience, f.SurvivorSilent <= Patience:
-		return Wait
+	case obs.Previous == RecoveredFromCopy:
+		return RecoveredFromCopy
+	case !obs.SourceProbed:
+		return ProbeSource
+	case obs.SourceAlive && obs.HasLeader:
+		return RecoveredFromCopy
+	case !obs.HasLeader && obs.SinceLeader < GracePeriod, obs.SinceSourceContact <= GracePeriod:
+		return Undecided
 	}
-	return Successor
+	return Replacement
 }
 
-// alone decides what becomes of this node if no other group answers. An agent must not lead new nodes
-// to a lost group for ever. It stays if it can become a member again, or if members rely on its
-// promise.
-func (f *Facts) alone() Verdict {
-	if f.Agent && !f.Bound && f.Ephemeral && !f.Led && f.Silent >= EphemeralAfter {
-		return Ended
+// classifyIsolated handles the case in which no other cluster responds. A proxy must not direct new nodes to a lost
+// cluster forever. It stays, however, if it can become a member again or if members rely on its bootstrap promise.
+func (obs *Observations) classifyIsolated() Relation {
+	if obs.IsProxy && !obs.HasState && obs.Ephemeral && !obs.HasLeader && obs.SinceContact >= EphemeralTimeout {
+		return ClusterLost
 	}
 	return Same
 }

@@ -9,17 +9,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// own is the identity of this node. Its group has replaced another one, "former", by a recovery.
-var own = peer.Identity{ClusterName: "web", ClusterID: "own", Ancestors: []string{"former"}, Run: peer.Run{ID: "r", Began: 5}}
+// own is this node's identity. Its cluster has replaced the cluster "former" through a recovery.
+var own = peer.Identity{ClusterName: "web", ClusterID: "own", Ancestors: []string{"former"}, Epoch: peer.Epoch{ID: "r", StartedAt: 5}}
 
 // others are the identities of other nodes.
 var others = map[string]peer.Identity{
 	"nobody":     {},
 	"starting":   {ClusterID: "own"},
-	"colleague":  {ClusterID: "own", Run: peer.Run{ID: "r", Began: 5, Led: true}},
-	"younger":    {ClusterID: "own", Run: peer.Run{ID: "s", Began: 6, Led: true}},
-	"older":      {ClusterID: "own", Run: peer.Run{ID: "q", Began: 4, Led: true}},
-	"leaderless": {ClusterID: "own", Run: peer.Run{ID: "q", Began: 4}},
+	"colleague":  {ClusterID: "own", Epoch: peer.Epoch{ID: "r", StartedAt: 5, HasLeader: true}},
+	"younger":    {ClusterID: "own", Epoch: peer.Epoch{ID: "s", StartedAt: 6, HasLeader: true}},
+	"older":      {ClusterID: "own", Epoch: peer.Epoch{ID: "q", StartedAt: 4, HasLeader: true}},
+	"leaderless": {ClusterID: "own", Epoch: peer.Epoch{ID: "q", StartedAt: 4}},
 	"former":     {ClusterID: "former", ClusterName: "web"},
 	"heir":       {ClusterID: "heir", ClusterName: "web", Ancestors: []string{"between", "own", "former"}},
 	"namesake":   {ClusterID: "other", ClusterName: "web"},
@@ -27,101 +27,103 @@ var others = map[string]peer.Identity{
 	"nameless":   {ClusterID: "other"},
 }
 
-// A word changes one fact.
-var words = map[string]func(*Facts){
-	"-": func(*Facts) {},
+// observationSetters maps each keyword in the test table to the observations that it sets.
+var observationSetters = map[string]func(*Observations){
+	"-": func(*Observations) {},
 
 	// this node
-	"member":    func(*Facts) {},
-	"alone":     func(f *Facts) { f.Alone = true },
-	"recovered": func(f *Facts) { f.Recovered = true },
-	"agent":     func(f *Facts) { f.Agent = true },
-	"bound":     func(f *Facts) { f.Agent, f.Bound = true, true },
+	"member":    func(*Observations) {},
+	"alone":     func(f *Observations) { f.SoleMember = true },
+	"recovered": func(f *Observations) { f.Recovered = true },
+	"agent":     func(f *Observations) { f.IsProxy = true },
+	"bound":     func(f *Observations) { f.IsProxy, f.HasState = true, true },
 
-	// its group
-	"led":      func(f *Facts) { f.Led, f.Leaderless, f.Silent = true, time.Hour, time.Hour },
-	"electing": func(f *Facts) { f.Leaderless, f.Silent = Patience-1, Patience-1 },
-	"stuck":    func(f *Facts) { f.Leaderless, f.Silent = Patience, 0 },
-	"silent":   func(f *Facts) { f.Leaderless, f.Silent = Patience, Patience },
-	"lost":     func(f *Facts) { f.Leaderless, f.Silent, f.Ephemeral = EphemeralAfter, EphemeralAfter, true },
-	"away":     func(f *Facts) { f.Leaderless, f.Silent = time.Hour, time.Hour }, // its disks remain
+	// its cluster
+	"led":      func(f *Observations) { f.HasLeader, f.SinceLeader, f.SinceContact = true, time.Hour, time.Hour },
+	"electing": func(f *Observations) { f.SinceLeader, f.SinceContact = GracePeriod-1, GracePeriod-1 },
+	"stuck":    func(f *Observations) { f.SinceLeader, f.SinceContact = GracePeriod, 0 },
+	"silent":   func(f *Observations) { f.SinceLeader, f.SinceContact = GracePeriod, GracePeriod },
+	"lost": func(f *Observations) {
+		f.SinceLeader, f.SinceContact, f.Ephemeral = EphemeralTimeout, EphemeralTimeout, true
+	},
+	"away": func(f *Observations) { f.SinceLeader, f.SinceContact = time.Hour, time.Hour }, // its disks are persistent
 
-	// the other group
-	"leads": func(f *Facts) { f.OtherLed = true },
-	"again": func(f *Facts) { f.OtherLed, f.Met = true, CopyConfirmed },
-	"idle":  func(*Facts) {},
-	"third": func(f *Facts) { f.OtherLed, f.Only = true, false },
-	"known": func(f *Facts) { f.OtherLed, f.Last = true, Stray },
+	// the other cluster
+	"leads": func(f *Observations) { f.OtherHasLeader = true },
+	"again": func(f *Observations) { f.OtherHasLeader, f.SinceFirstSeen = true, CloneConfirmDelay },
+	"idle":  func(*Observations) {},
+	"third": func(f *Observations) { f.OtherHasLeader, f.NoThirdCluster = true, false },
+	"known": func(f *Observations) { f.OtherHasLeader, f.Previous = true, RecoveredFromCopy },
 
-	// the node whose directory was recovered
-	"alive":    func(f *Facts) { f.Asked, f.Survivor = true, true },
-	"down":     func(f *Facts) { f.Asked, f.SurvivorSilent = true, Patience },
-	"gone":     func(f *Facts) { f.Asked, f.SurvivorSilent = true, Patience+1 },
-	"restored": func(f *Facts) { f.Asked, f.Survivor, f.SurvivorSilent = true, true, Patience+1 },
+	// the recovery source
+	"alive":    func(f *Observations) { f.SourceProbed, f.SourceAlive = true, true },
+	"down":     func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod },
+	"gone":     func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod+1 },
+	"restored": func(f *Observations) { f.SourceProbed, f.SourceAlive, f.SinceSourceContact = true, true, GracePeriod+1 },
 }
 
-func TestDecide_EachCase_HasItsVerdict(t *testing.T) {
+func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 	for _, c := range []struct {
 		other, node, group, theirs, survivor string
-		want                                 Verdict
+		want                                 Relation
 	}{
-		// the same cluster ID: one group, or a copy with all disks
+		// The same cluster ID means one cluster, or a clone of all its disks.
 		{"starting", "member", "led", "idle", "-", Same},
 		{"colleague", "member", "led", "leads", "-", Same},
 		{"colleague", "agent", "silent", "leads", "-", Same},
-		{"leaderless", "member", "led", "idle", "-", Wait},
-		{"younger", "member", "led", "leads", "-", Copy},
-		{"younger", "member", "led", "again", "-", Copy},
-		{"older", "member", "led", "leads", "-", Wait},
-		{"older", "member", "led", "again", "-", Original},
-		{"older", "agent", "led", "again", "-", Original},
+		{"leaderless", "member", "led", "idle", "-", Undecided},
+		{"younger", "member", "led", "leads", "-", Clone},
+		{"younger", "member", "led", "again", "-", Clone},
+		{"older", "member", "led", "leads", "-", Undecided},
+		{"older", "member", "led", "again", "-", CloneSource},
+		{"older", "agent", "led", "again", "-", CloneSource},
 
-		// the first start of a recovered directory
+		// A recovered directory starts for the first time.
 		{"former", "recovered", "stuck", "idle", "-", Unrelated},
-		{"former", "recovered", "stuck", "leads", "-", Rival},
+		{"former", "recovered", "stuck", "leads", "-", Conflicting},
 		{"stranger", "recovered", "stuck", "idle", "-", Unrelated},
-		{"stranger", "recovered", "stuck", "leads", "-", Rival},
+		{"stranger", "recovered", "stuck", "leads", "-", Conflicting},
 
-		// this group was recovered, and meets the one before
+		// This cluster was recovered and discovers its predecessor.
 		{"former", "member", "led", "leads", "-", Unrelated},
 		{"former", "alone", "led", "idle", "-", Unrelated},
-		{"former", "alone", "led", "leads", "-", Ask},
+		{"former", "alone", "led", "leads", "-", ProbeSource},
 		{"former", "alone", "led", "leads", "gone", Unrelated},
-		{"former", "alone", "led", "leads", "alive", Rival},
+		{"former", "alone", "led", "leads", "alive", Conflicting},
 
-		// the other group was recovered, and claims to replace this one
-		{"heir", "member", "led", "leads", "-", Ask},
-		{"heir", "member", "led", "leads", "alive", Stray},
-		{"heir", "member", "electing", "known", "-", Stray},
-		{"heir", "member", "electing", "leads", "alive", Wait},
-		{"heir", "member", "electing", "leads", "gone", Wait},
-		{"heir", "member", "led", "leads", "down", Wait},
-		{"heir", "member", "led", "leads", "gone", Successor},
-		{"heir", "member", "stuck", "leads", "gone", Successor},
-		{"heir", "member", "stuck", "leads", "restored", Successor},
-		{"heir", "agent", "silent", "idle", "gone", Successor},
+		// The other cluster was recovered and claims to replace this one.
+		{"heir", "member", "led", "leads", "-", ProbeSource},
+		{"heir", "member", "led", "leads", "alive", RecoveredFromCopy},
+		{"heir", "member", "electing", "known", "-", RecoveredFromCopy},
+		{"heir", "member", "electing", "leads", "alive", Undecided},
+		{"heir", "member", "electing", "leads", "gone", Undecided},
+		{"heir", "member", "led", "leads", "down", Undecided},
+		{"heir", "member", "led", "leads", "gone", Replacement},
+		{"heir", "member", "stuck", "leads", "gone", Replacement},
+		{"heir", "member", "stuck", "leads", "restored", Replacement},
+		{"heir", "agent", "silent", "idle", "gone", Replacement},
 
-		// another group, of which nothing is known
+		// Nothing is known about the other cluster.
 		{"stranger", "member", "led", "leads", "-", Unrelated},
 		{"namesake", "member", "silent", "leads", "-", Unrelated},
 		{"namesake", "agent", "led", "leads", "-", Unrelated},
 		{"namesake", "agent", "electing", "leads", "-", Unrelated},
 		{"namesake", "agent", "stuck", "leads", "-", Unrelated},
 		{"namesake", "agent", "silent", "third", "-", Unrelated},
-		{"namesake", "agent", "silent", "leads", "-", Successor},
-		{"stranger", "agent", "silent", "leads", "-", Unnamed},
-		{"nameless", "agent", "silent", "leads", "-", Unnamed},
+		{"namesake", "agent", "silent", "leads", "-", Replacement},
+		{"stranger", "agent", "silent", "leads", "-", PossibleReplacement},
+		{"nameless", "agent", "silent", "leads", "-", PossibleReplacement},
 
-		{"nobody", "agent", "lost", "idle", "-", Ended},
+		{"nobody", "agent", "lost", "idle", "-", ClusterLost},
 		{"nobody", "agent", "led", "idle", "-", Same},
 		{"nobody", "agent", "silent", "idle", "-", Same},
 		{"nobody", "agent", "away", "idle", "-", Same},
 		{"nobody", "bound", "lost", "idle", "-", Same},
 		{"nobody", "member", "lost", "idle", "-", Same},
 	} {
-		f := Facts{Only: true}
+		f := Observations{NoThirdCluster: true}
 		for _, word := range []string{c.node, c.group, c.theirs, c.survivor} {
-			words[word](&f)
+			observationSetters[word](&f)
 		}
 		if got := Decide(own, others[c.other], f); got != c.want {
 			t.Errorf("%+v: %s", c, got)
@@ -133,71 +135,72 @@ func TestDecide_EachCase_HasItsVerdict(t *testing.T) {
 func TestDecide_NeitherHasName_OperatorDecides(t *testing.T) {
 	nameless := own
 	nameless.ClusterName = ""
-	if got := Decide(nameless, others["nameless"], Facts{Agent: true, Only: true, Silent: time.Hour}); got != Unnamed {
+	if got := Decide(nameless, others["nameless"], Observations{IsProxy: true, NoThirdCluster: true, SinceContact: time.Hour}); got != PossibleReplacement {
 		t.Error(got)
 	}
 }
 
-func TestDecide_TwoCopiesMeet_ExactlyOneEnds(t *testing.T) {
+func TestDecide_SplitBrainOfClones_ExactlyOneStops(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		run := func(id string) peer.Identity {
-			return peer.Identity{ClusterID: "own", Run: peer.Run{ID: id, Began: rapid.Int64Range(0, 3).Draw(t, id), Led: true}}
+			return peer.Identity{ClusterID: "own", Epoch: peer.Epoch{ID: id, StartedAt: rapid.Int64Range(0, 3).Draw(t, id), HasLeader: true}}
 		}
-		a, b, f := run("a"), run("b"), Facts{Met: CopyConfirmed}
-		if verdicts := [2]Verdict{Decide(a, b, f), Decide(b, a, f)}; verdicts != [2]Verdict{Original, Copy} &&
-			verdicts != [2]Verdict{Copy, Original} {
-			t.Errorf("%+v and %+v: %s", a.Run, b.Run, verdicts)
+		a, b, f := run("a"), run("b"), Observations{SinceFirstSeen: CloneConfirmDelay}
+		if verdicts := [2]Relation{Decide(a, b, f), Decide(b, a, f)}; verdicts != [2]Relation{CloneSource, Clone} &&
+			verdicts != [2]Relation{Clone, CloneSource} {
+			t.Errorf("%+v and %+v: %s", a.Epoch, b.Epoch, verdicts)
 		}
 	})
 }
 
-// Both groups know the same, and have waited long enough. One of them ends. Only a recovered copy that
-// has other members continues beside the group that it was copied from.
+// Both clusters have the same information and have waited long enough, so one of them stops. The only exception is a
+// cluster recovered from a copy that already has other members, which keeps running alongside its source.
 func TestDecide_AfterRecovery_BothSidesAgree(t *testing.T) {
 	before, after := peer.Identity{ClusterID: "a"}, peer.Identity{ClusterID: "b", Ancestors: []string{"a"}}
 	for i := range 8 {
 		copied, led, alone := i&1 > 0, i&2 > 0, i&4 > 0
 		t.Run(fmt.Sprintf("copied %v, led %v, alone %v", copied, led, alone), func(t *testing.T) {
-			old := Decide(before, after, Facts{Led: led, OtherLed: true, Leaderless: Patience, Asked: true, Survivor: copied,
-				SurvivorSilent: Patience + 1})
-			recovered := Decide(after, before, Facts{Led: true, OtherLed: led, Alone: alone, Asked: true, Survivor: copied})
-			want := [2]Verdict{Successor, Unrelated}
+			old := Decide(before, after, Observations{HasLeader: led, OtherHasLeader: true, SinceLeader: GracePeriod, SourceProbed: true, SourceAlive: copied,
+				SinceSourceContact: GracePeriod + 1})
+			recovered := Decide(after, before, Observations{HasLeader: true, OtherHasLeader: led, SoleMember: alone, SourceProbed: true, SourceAlive: copied})
+			want := [2]Relation{Replacement, Unrelated}
 			switch {
 			case copied && led && alone:
-				want = [2]Verdict{Stray, Rival}
+				want = [2]Relation{RecoveredFromCopy, Conflicting}
 			case copied && led:
-				want = [2]Verdict{Stray, Unrelated}
+				want = [2]Relation{RecoveredFromCopy, Unrelated}
 			}
-			if got := [2]Verdict{old, recovered}; got != want {
+			if got := [2]Relation{old, recovered}; got != want {
 				t.Errorf("the old group, then the recovered one: %s, want %s", got, want)
 			}
 		})
 	}
 }
 
-// All nodes that knew the run before have lost its leader when the first node tells a new run.
-func TestTell_NewRunBegins_TwoAreNeverLed(t *testing.T) {
-	old, next := peer.Run{ID: "old"}, peer.Run{ID: "new"}
+// By the time the first node advertises a new epoch, every node that knew the previous epoch considers its leader
+// lost.
+func TestAdvertisedEpoch_NewEpoch_NeverTwoWithLeader(t *testing.T) {
+	old, next := peer.Epoch{ID: "old"}, peer.Epoch{ID: "new"}
 	for since := time.Duration(0); since < 20*time.Second; since += 100 * time.Millisecond {
-		former, now := Tell(old, time.Hour, since), Tell(next, since, 0)
-		if former.Led && now.Led {
+		former, now := AdvertisedEpoch(old, time.Hour, since), AdvertisedEpoch(next, since, 0)
+		if former.HasLeader && now.HasLeader {
 			t.Errorf("both are led after %v", since)
 		}
-		if wanted := since >= runSettles; now.Led != wanted || (former.ID == "") != (since > runKept) {
+		if wanted := since >= epochAnnounceDelay; now.HasLeader != wanted || (former.ID == "") != (since > leaderlessEpochTTL) {
 			t.Errorf("after %v: %+v and %+v", since, former, now)
 		}
 	}
 }
 
-// The clock of the new Raft leader can be behind, and its run then seems to be older.
-func TestDecide_CutOffWhileRunBegins_NodeStays(t *testing.T) {
-	old, next := peer.Run{ID: "old", Began: 2}, peer.Run{ID: "new", Began: 1}
+// The new Raft leader's clock may be behind, which makes its epoch appear older.
+func TestDecide_PartitionedDuringNewEpoch_NodeStays(t *testing.T) {
+	old, next := peer.Epoch{ID: "old", StartedAt: 2}, peer.Epoch{ID: "new", StartedAt: 1}
 	const step = 100 * time.Millisecond
-	for met := runSettles; met < 20*time.Second; met += step { // since the node was cut off
-		for now := met; now < met+2*CopyConfirmed; now += step {
-			own := peer.Identity{ClusterID: "own", Run: Tell(old, time.Hour, now)}
-			other := peer.Identity{ClusterID: "own", Run: Tell(next, now, 0)}
-			if got := Decide(own, other, Facts{Met: now - met}); got != Same && got != Wait {
+	for met := epochAnnounceDelay; met < 20*time.Second; met += step { // time since the partition
+		for now := met; now < met+2*CloneConfirmDelay; now += step {
+			own := peer.Identity{ClusterID: "own", Epoch: AdvertisedEpoch(old, time.Hour, now)}
+			other := peer.Identity{ClusterID: "own", Epoch: AdvertisedEpoch(next, now, 0)}
+			if got := Decide(own, other, Observations{SinceFirstSeen: now - met}); got != Same && got != Undecided {
 				t.Fatalf("%v after the node was cut off, %v after it met the new run: %s", now, now-met, got)
 			}
 		}

@@ -15,9 +15,9 @@ import (
 const (
 	key = "app/leader"
 	ttl = 10 * time.Second // the shortest that Consul allows
-	// An expired session ends ttl after its last renewal, and its keys stay closed for five more
-	// seconds. A waiting client then tries again within five seconds.
-	takeover = ttl + 15*time.Second
+	// A session expires ttl after its last renewal, and its keys cannot be acquired for another five seconds. A
+	// waiting client then retries within five seconds.
+	takeoverTimeout = ttl + 15*time.Second
 )
 
 // contest is a set of clients that contend for one lock.
@@ -28,32 +28,32 @@ type contest struct {
 }
 
 // next returns the next client that is granted the lock.
-func (b *contest) next(within time.Duration) *contender {
+func (b *contest) next(timeout time.Duration) *contender {
 	b.t.Helper()
 	select {
 	case c := <-b.grants:
 		return c
-	case <-time.After(within):
-		b.t.Fatalf("nobody was granted the lock within %v", within)
+	case <-time.After(timeout):
+		b.t.Fatalf("nobody was granted the lock within %v", timeout)
 		return nil
 	}
 }
 
-// contender is a process with a Consul client beside a sidecar. It holds the lock until told
-// otherwise.
+// contender simulates a process that uses a Consul client with its local sidecar. It holds the lock until the test
+// releases it or kills the contender.
 type contender struct {
 	node    *chaos.Node
 	contest *contest
-	ctx     context.Context // of the process
+	ctx     context.Context // canceled when the process is killed
 	kill    context.CancelFunc
 	release chan struct{}
-	lost    chan struct{} // closed when the client says so
+	lost    chan struct{} // closed when the client reports the loss
 	ended   chan struct{}
 }
 
 var errKilled = errors.New("the process was killed")
 
-// RoundTrip lets nothing out of a process that was killed, and no answer in.
+// RoundTrip fails new requests and cancels in-flight ones once the contender has been killed.
 func (c *contender) RoundTrip(r *http.Request) (*http.Response, error) {
 	if c.ctx.Err() != nil {
 		return nil, errKilled
@@ -63,8 +63,8 @@ func (c *contender) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r.WithContext(ctx))
 }
 
-// contend starts one contender at each node. The test fails if two of them ever hold the lock at once.
-func contend(t *testing.T, nodes []*chaos.Node, options api.LockOptions) *contest {
+// startContest starts one contender on each node. The test fails if two of them ever hold the lock at the same time.
+func startContest(t *testing.T, nodes []*chaos.Node, options api.LockOptions) *contest {
 	t.Helper()
 	b := &contest{t: t, grants: make(chan *contender, 100)}
 	t.Cleanup(func() { // runs after the cleanups below have stopped the contenders
@@ -90,7 +90,7 @@ func contend(t *testing.T, nodes []*chaos.Node, options api.LockOptions) *contes
 	return b
 }
 
-// run locks once, and keeps the lock until it is lost or to be released.
+// run acquires the lock once and holds it until it is lost or released, or the contender is killed.
 func (c *contender) run(lock *api.Lock) {
 	defer close(c.ended)
 	var lost <-chan struct{}
@@ -99,7 +99,7 @@ func (c *contender) run(lock *api.Lock) {
 		if lost, err = lock.Lock(c.ctx.Done()); c.ctx.Err() != nil {
 			return
 		}
-		if err != nil { // as when its sidecar is down
+		if err != nil { // for example, the sidecar is down
 			select {
 			case <-time.After(100 * time.Millisecond):
 			case <-c.ctx.Done():
@@ -123,12 +123,12 @@ func (c *contender) run(lock *api.Lock) {
 	}
 }
 
-// hears waits until the client says that the lock is lost.
-func (c *contender) hears(within time.Duration) {
+// hears waits until the client reports that the lock is lost.
+func (c *contender) hears(timeout time.Duration) {
 	c.contest.t.Helper()
 	select {
 	case <-c.lost:
-	case <-time.After(within):
-		c.contest.t.Fatalf("the holder was not told within %v that the lock is lost", within)
+	case <-time.After(timeout):
+		c.contest.t.Fatalf("the holder was not told within %v that the lock is lost", timeout)
 	}
 }

@@ -1,3 +1,2 @@
-// Package consul tests Consul's lock clients against a group of sidecars: its Go client and
-// python-consul.
+// Package consul tests two Consul clients, the official Go client and python-consul, against a sidelock cluster.
 package consul

@@ -9,30 +9,30 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// options make faults short: the shortest TTL, and hardly any lock-delay.
-var options = api.LockOptions{Key: key, SessionTTL: ttl.String(), LockDelay: time.Millisecond}
+// fastLockOptions speed up recovery from faults by using the minimum TTL and almost no lock-delay.
+var fastLockOptions = api.LockOptions{Key: key, SessionTTL: ttl.String(), LockDelay: time.Millisecond}
 
-// TestLock_Faults_HaveOneHolderAtATime has three clients, each beside a sidecar of its own, contend
-// for one lock.
-func TestLock_Faults_HaveOneHolderAtATime(t *testing.T) {
+// TestLock_Faults_KeepsMutualExclusion injects faults while three clients, each with its own sidecar, contend for one
+// lock.
+func TestLock_Faults_KeepsMutualExclusion(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *chaos.Group, *contest){
 		"released": func(t *testing.T, _ *chaos.Group, b *contest) {
 			for range 3 {
-				close(b.next(takeover).release)
+				close(b.next(takeoverTimeout).release)
 			}
 		},
 		"holder killed": func(t *testing.T, _ *chaos.Group, b *contest) {
-			b.next(takeover).kill()
-			b.next(takeover)
+			b.next(takeoverTimeout).kill()
+			b.next(takeoverTimeout)
 		},
 		"its sidecar killed": func(t *testing.T, _ *chaos.Group, b *contest) {
-			c := b.next(takeover)
+			c := b.next(takeoverTimeout)
 			c.node.Kill()
 			c.hears(time.Second)
-			b.next(takeover)
+			b.next(takeoverTimeout)
 		},
 		"Raft leader killed": func(t *testing.T, g *chaos.Group, b *contest) {
-			c := b.next(takeover)
+			c := b.next(takeoverTimeout)
 			g.Leader().Kill()
 			select {
 			case <-c.lost:
@@ -40,13 +40,13 @@ func TestLock_Faults_HaveOneHolderAtATime(t *testing.T) {
 			case <-time.After(ttl + 2*time.Second):
 			}
 			close(c.release)
-			b.next(takeover)
+			b.next(takeoverTimeout)
 		},
 		"network cut": func(t *testing.T, g *chaos.Group, b *contest) {
-			c := b.next(takeover)
+			c := b.next(takeoverTimeout)
 			g.Links.Isolate(c.node.Name)
 			c.hears(ttl + time.Second)
-			b.next(takeover)
+			b.next(takeoverTimeout)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -56,19 +56,19 @@ func TestLock_Faults_HaveOneHolderAtATime(t *testing.T) {
 			if name == "Raft leader killed" {
 				nodes = g.Others(g.Leader())
 			}
-			test(t, g, contend(t, nodes, options))
+			test(t, g, startContest(t, nodes, fastLockOptions))
 		})
 	}
 }
 
-// TestLock_SidecarRestarts_VaultKeepsIt uses the options of Vault's ha_storage "consul".
-func TestLock_SidecarRestarts_VaultKeepsIt(t *testing.T) {
+// TestLock_SidecarRestarts_VaultKeepsLock uses the same lock options as Vault's ha_storage "consul".
+func TestLock_SidecarRestarts_VaultKeepsLock(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	vault := api.LockOptions{Key: "vault/core/lock", Value: []byte("some-uuid"),
 		SessionName: "Vault Lock", SessionTTL: "15s", LockWaitTime: 15 * time.Second, MonitorRetries: 5}
-	b := contend(t, g.Nodes[:1], vault)
-	c := b.next(takeover)
+	b := startContest(t, g.Nodes[:1], vault)
+	c := b.next(takeoverTimeout)
 	c.node.Kill()
 	c.node.Start()
 	select {
@@ -76,13 +76,13 @@ func TestLock_SidecarRestarts_VaultKeepsIt(t *testing.T) {
 		t.Error("the holder lost the lock although its sidecar came back at once")
 	case <-time.After(12 * time.Second):
 	}
-	pair, _, err := client(t, g.Nodes[1]).KV().Get(vault.Key, nil)
+	pair, _, err := newClient(t, g.Nodes[1]).KV().Get(vault.Key, nil)
 	if err != nil || pair == nil || string(pair.Value) != "some-uuid" || pair.Session == "" {
 		t.Errorf("another Vault reads %+v, %v", pair, err)
 	}
 }
 
-func client(t *testing.T, n *chaos.Node) *api.Client {
+func newClient(t *testing.T, n *chaos.Node) *api.Client {
 	t.Helper()
 	c, err := api.NewClient(&api.Config{Address: n.API})
 	if err != nil {
@@ -91,16 +91,16 @@ func client(t *testing.T, n *chaos.Node) *api.Client {
 	return c
 }
 
-func TestSession_RenewedThroughAnotherSidecar_IsTheSame(t *testing.T) {
+func TestSession_RenewedOnAnotherNode_IsUnchanged(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 2)
-	here, there := client(t, g.Nodes[0]), client(t, g.Nodes[1])
+	local, remote := newClient(t, g.Nodes[0]), newClient(t, g.Nodes[1])
 	want := api.SessionEntry{Name: "a name", TTL: "10s", Behavior: "delete", LockDelay: 3 * time.Second}
-	id, _, err := here.Session().Create(&want, nil)
+	id, _, err := local.Session().Create(&want, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, _, err := there.Session().Renew(id, nil)
+	s, _, err := remote.Session().Renew(id, nil)
 	if err != nil || s == nil {
 		t.Fatalf("renewed: %+v, %v", s, err)
 	}
@@ -109,16 +109,16 @@ func TestSession_RenewedThroughAnotherSidecar_IsTheSame(t *testing.T) {
 	if !reflect.DeepEqual(s, &want) || s.CreateIndex == 0 {
 		t.Errorf("renewed: %+v, want %+v", s, want)
 	}
-	if name, err := there.Agent().NodeName(); err != nil || name != "n2" { // as consul lock asks first
+	if name, err := remote.Agent().NodeName(); err != nil || name != "n2" { // the first request of `consul lock`
 		t.Errorf("the node is called %q, %v", name, err)
 	}
-	if _, err := there.Session().Destroy(id, nil); err != nil {
+	if _, err := remote.Session().Destroy(id, nil); err != nil {
 		t.Error(err)
 	}
-	if s, _, err := here.Session().Renew(id, nil); s != nil || err != nil {
+	if s, _, err := local.Session().Renew(id, nil); s != nil || err != nil {
 		t.Errorf("renewed after its end: %+v, %v", s, err)
 	}
-	if s, _, err := here.Session().Info(id, nil); s != nil || err != nil {
+	if s, _, err := local.Session().Info(id, nil); s != nil || err != nil {
 		t.Errorf("described after its end: %+v, %v", s, err)
 	}
 }

@@ -12,8 +12,8 @@ import (
 // python is the interpreter for which Debian's package python3-consul is installed.
 const python = "/usr/bin/python3"
 
-// program is a leader election as python-consul's users write it, and what it must see.
-const program = `
+// pythonElectionScript runs a typical python-consul leader election and asserts the result of each step.
+const pythonElectionScript = `
 import consul, sys
 
 c = consul.Consul(host=sys.argv[1], port=int(sys.argv[2]))
@@ -66,7 +66,7 @@ func TestPython_LeaderElection_Works(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), python, "-I", "-c", program, host, port).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), python, "-I", "-c", pythonElectionScript, host, port).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -17,25 +17,25 @@ import (
 )
 
 const (
-	configuration = "../../../deploy/patroni/patroni.yml"
-	healthyWithin = 5 * time.Minute // with three databases on a busy machine
+	configPath     = "../../../deploy/patroni/patroni.yml"
+	healthyTimeout = 5 * time.Minute // allows for three databases on a busy machine
 )
 
-// cluster is a PostgreSQL cluster on three machines, with clients that write.
+// cluster is a PostgreSQL cluster on three machines, together with clients that write to it.
 type cluster struct {
 	*testing.T
 	store    store
 	began    time.Time
 	machines []*machine
-	rows     rows
-	hangUp   context.CancelFunc // ends the clients
+	rows     rowTracker
+	hangUp   context.CancelFunc // stops the clients
 }
 
-// startCluster returns when the cluster is complete and has clients.
+// startCluster starts a cluster on store s, waits until it is healthy, and starts the clients.
 func startCluster(t *testing.T, s store) *cluster {
 	t.Helper()
-	c := &cluster{T: t, store: s, began: time.Now(), rows: rows{acked: map[int]time.Time{}}}
-	root, err := os.MkdirTemp("", "patroni-") // unlike t.TempDir, other users may enter it
+	c := &cluster{T: t, store: s, began: time.Now(), rows: rowTracker{acked: map[int]time.Time{}}}
+	root, err := os.MkdirTemp("", "patroni-") // other users cannot enter t.TempDir
 	if err == nil {
 		err = os.Chmod(root, 0o755)
 	}
@@ -56,8 +56,8 @@ func startCluster(t *testing.T, s store) *cluster {
 		m.start(member, database)
 	}
 	primary, _ := c.awaitHealthy()
-	ctx, hangUp := context.WithCancel(context.Background())
-	c.hangUp = hangUp
+	ctx, cancel := context.WithCancel(context.Background())
+	c.hangUp = cancel
 	sql, err := connect(ctx, primary)
 	if err == nil {
 		_, err = query(ctx, sql, "CREATE TABLE log (n int PRIMARY KEY)")
@@ -72,10 +72,10 @@ func startCluster(t *testing.T, s store) *cluster {
 	return c
 }
 
-// configure writes the configuration of deploy/patroni for a machine and returns its path.
+// configure adapts the configuration in deploy/patroni to m, writes it to a file, and returns the path.
 func (c *cluster) configure(m *machine) string {
 	c.Helper()
-	text, err := os.ReadFile(configuration)
+	text, err := os.ReadFile(configPath)
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -89,10 +89,10 @@ func (c *cluster) configure(m *machine) string {
 		{"10.0.0.0/24", "127.0.0.0/8"},
 		{"/var/lib/postgresql/15/patroni", m.path(database, "data")},
 		{"/usr/lib/postgresql/15/bin", chaos.PostgresPrograms(c)},
-		{"/var/run/postgresql", m.path(database) + "\n    dynamic_shared_memory_type: mmap"}, // outlives no kill
+		{"/var/run/postgresql", m.path(database) + "\n    dynamic_shared_memory_type: mmap"}, // leaks no shared memory on a kill
 	} {
 		if !strings.Contains(config, change[0]) {
-			c.Fatalf("%s has no %q", configuration, change[0])
+			c.Fatalf("%s has no %q", configPath, change[0])
 		}
 		config = strings.ReplaceAll(config, change[0], change[1])
 	}
@@ -103,7 +103,7 @@ func (c *cluster) configure(m *machine) string {
 	return path
 }
 
-// stop ends the clients and kills all machines.
+// stop stops the clients and kills all machines.
 func (c *cluster) stop() {
 	c.hangUp()
 	for _, m := range c.machines {
@@ -112,15 +112,15 @@ func (c *cluster) stop() {
 	}
 }
 
-// view is the answer of Patroni to GET /cluster.
-type view struct {
+// clusterResponse is Patroni's response to GET /cluster.
+type clusterResponse struct {
 	Members []struct{ Name, Role, State string }
 }
 
-// awaitHealthy returns the primary and the synchronous standby when both standbys stream.
+// awaitHealthy waits until both standbys are streaming, and returns the primary and the synchronous standby.
 func (c *cluster) awaitHealthy() (primary, standby *machine) {
 	c.Helper()
-	chaos.UntilSeldom(c, healthyWithin, "a primary with two standbys", func() (err error) {
+	chaos.UntilSeldom(c, healthyTimeout, "a primary with two standbys", func() (err error) {
 		for _, m := range c.machines {
 			if primary, standby, err = c.roles(m); err == nil {
 				return nil
@@ -131,15 +131,16 @@ func (c *cluster) awaitHealthy() (primary, standby *machine) {
 	return primary, standby
 }
 
-// roles asks the Patroni of a machine who has which role, and PostgreSQL whether the standbys stream.
+// roles returns the primary and the synchronous standby according to Patroni on m. It returns an error unless
+// PostgreSQL confirms that all standbys are streaming.
 func (c *cluster) roles(m *machine) (primary, standby *machine, err error) {
-	client := http.Client{Timeout: answerIn}
+	client := http.Client{Timeout: queryTimeout}
 	resp, err := client.Get("http://" + m.rest + "/cluster")
 	if err != nil {
 		return nil, nil, err
 	}
 	defer resp.Body.Close()
-	var v view
+	var v clusterResponse
 	if err := json.NewDecoder(resp.Body).Decode(&v); err != nil {
 		return nil, nil, err
 	}
@@ -169,29 +170,29 @@ func (c *cluster) roles(m *machine) (primary, standby *machine, err error) {
 	return primary, standby, err
 }
 
-// switchover makes the standby the primary, as `patronictl switchover` does. On a busy machine, Patroni
-// can refuse at first, because the standby does not answer it in time.
+// switchover promotes the standby, like `patronictl switchover`. It retries because on a busy machine Patroni can
+// reject the request if the standby does not respond in time.
 func (c *cluster) switchover(primary, standby *machine) {
 	c.Helper()
 	body := fmt.Sprintf(`{"leader": %q, "candidate": %q}`, primary.name, standby.name)
-	chaos.UntilSeldom(c, healthyWithin, "a switchover", func() error {
+	chaos.UntilSeldom(c, healthyTimeout, "a switchover", func() error {
 		resp, err := http.Post("http://"+primary.rest+"/switchover", "application/json", strings.NewReader(body))
 		if err != nil {
 			return err
 		}
 		defer resp.Body.Close()
-		answer, err := io.ReadAll(resp.Body)
+		respBody, err := io.ReadAll(resp.Body)
 		if err == nil && resp.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s: %s", resp.Status, answer)
+			err = fmt.Errorf("%s: %s", resp.Status, respBody)
 		}
 		return err
 	})
 }
 
-// awaitPromotion returns when a machine was promoted after a fault.
+// awaitPromotion waits until a machine has been promoted after since, and returns the time of the promotion.
 func (c *cluster) awaitPromotion(since time.Time) (at time.Time) {
 	c.Helper()
-	chaos.UntilSeldom(c, healthyWithin, "another primary", func() error {
+	chaos.UntilSeldom(c, healthyTimeout, "another primary", func() error {
 		for _, m := range c.machines {
 			for _, at = range m.logged("promoted self to leader") {
 				if at.After(since) {
@@ -204,7 +205,7 @@ func (c *cluster) awaitPromotion(since time.Time) (at time.Time) {
 	return at
 }
 
-// renewed returns when Patroni last renewed its lock before a fault.
+// renewed returns the time of Patroni's last lock renewal before the given time.
 func (m *machine) renewed(before time.Time) (last time.Time) {
 	for _, request := range []string{"/v1/session/renew/", "/v3/lease/keepalive"} {
 		for _, at := range m.logged(request) {
@@ -216,7 +217,7 @@ func (m *machine) renewed(before time.Time) (last time.Time) {
 	return last
 }
 
-// logged returns when Patroni logged a text.
+// logged returns the timestamps of Patroni's log lines that contain text.
 func (m *machine) logged(text string) (times []time.Time) {
 	log, err := os.ReadFile(m.path(database) + ".log")
 	if err != nil {

@@ -6,6 +6,6 @@ import (
 	"testing"
 )
 
-func TestPrimary_Faults_NoRowIsLost(t *testing.T) { inject(t, ofPrimary) }
+func TestPrimary_Faults_NoRowIsLost(t *testing.T) { injectFaults(t, primaryFaults) }
 
-func TestStore_Faults_NoRowIsLost(t *testing.T) { inject(t, ofStore) }
+func TestStore_Faults_NoRowIsLost(t *testing.T) { injectFaults(t, storeFaults) }

@@ -13,82 +13,82 @@ import (
 )
 
 var (
-	count    = flag.Int("faults", 2, "how many faults to inject; 2 are a switchover and a killed primary")
-	withEtcd = flag.Bool("etcd", false, "inject the same faults into as many clusters with etcd, at the same time")
-	clusters = flag.Int("clusters", 1, "how many clusters share the faults, at the same time")
+	faultCount   = flag.Int("faults", 2, "how many faults to inject; 2 are a switchover and a killed primary")
+	withEtcd     = flag.Bool("etcd", false, "inject the same faults into as many clusters with etcd, at the same time")
+	clusterCount = flag.Int("clusters", 1, "how many clusters share the faults, at the same time")
 )
 
 const (
-	ttl      = 30 * time.Second // of deploy/patroni/patroni.yml
-	loopWait = 10 * time.Second // the same
-	long     = ttl + loopWait
+	ttl        = 30 * time.Second // from deploy/patroni/patroni.yml
+	loopWait   = 10 * time.Second // from the same file
+	longOutage = ttl + loopWait
 )
 
-// fault is what happens to the machine of the primary.
+// fault is a failure that is injected into the primary's machine.
 type fault struct {
 	name       string
-	signal     syscall.Signal // 0 is a switchover
-	parts      []part         // that get the signal; killed ones start again
-	lasts      time.Duration  // 0: until another primary is promoted
-	everywhere bool           // on all machines
-	wipes      bool           // the members lose their disks
+	signal     syscall.Signal // 0 means a switchover
+	parts      []component    // targets of the signal; restarted if killed
+	lasts      time.Duration  // 0 means until another primary is promoted
+	everywhere bool           // affects all machines
+	wipes      bool           // the store's members lose their disks
 }
 
-// ofPrimary make another machine the primary.
-var ofPrimary = []fault{
+// primaryFaults cause another machine to become the primary.
+var primaryFaults = []fault{
 	{name: "switchover"},
-	{name: "Patroni and PostgreSQL killed", signal: syscall.SIGKILL, parts: []part{database}},
-	{name: "Patroni and PostgreSQL paused", signal: syscall.SIGSTOP, parts: []part{database}, lasts: long},
-	{name: "machine killed", signal: syscall.SIGKILL, parts: []part{database, member}},
-	{name: "machine paused", signal: syscall.SIGSTOP, parts: []part{database, member}, lasts: long},
+	{name: "Patroni and PostgreSQL killed", signal: syscall.SIGKILL, parts: []component{database}},
+	{name: "Patroni and PostgreSQL paused", signal: syscall.SIGSTOP, parts: []component{database}, lasts: longOutage},
+	{name: "machine killed", signal: syscall.SIGKILL, parts: []component{database, member}},
+	{name: "machine paused", signal: syscall.SIGSTOP, parts: []component{database, member}, lasts: longOutage},
 }
 
-// ofStore leave the databases alone, except the last one.
-var ofStore = []fault{
-	{name: "member of the store killed", signal: syscall.SIGKILL, parts: []part{member}, lasts: time.Second},
-	{name: "member away for 40 s", signal: syscall.SIGKILL, parts: []part{member}, lasts: long},
-	{name: "all members away for 40 s", signal: syscall.SIGKILL, parts: []part{member}, lasts: long, everywhere: true},
-	{name: "all members lose their disks", signal: syscall.SIGKILL, parts: []part{member}, lasts: time.Second,
+// storeFaults affect only the store, except for the last one, which also kills the databases.
+var storeFaults = []fault{
+	{name: "member of the store killed", signal: syscall.SIGKILL, parts: []component{member}, lasts: time.Second},
+	{name: "member away for 40 s", signal: syscall.SIGKILL, parts: []component{member}, lasts: longOutage},
+	{name: "all members away for 40 s", signal: syscall.SIGKILL, parts: []component{member}, lasts: longOutage, everywhere: true},
+	{name: "all members lose their disks", signal: syscall.SIGKILL, parts: []component{member}, lasts: time.Second,
 		everywhere: true, wipes: true},
-	{name: "all machines killed", signal: syscall.SIGKILL, parts: []part{database, member}, lasts: time.Second,
+	{name: "all machines killed", signal: syscall.SIGKILL, parts: []component{database, member}, lasts: time.Second,
 		everywhere: true},
 }
 
-// inject injects -faults faults of a list, one after the other.
-func inject(t *testing.T, faults []fault) {
+// injectFaults cycles through faults and injects as many as the -faults flag specifies.
+func injectFaults(t *testing.T, faults []fault) {
 	testenv.Require(t, "patroni")
-	stores := []store{sidelock}
+	stores := []store{sidelockStore}
 	if *withEtcd {
-		stores = append(stores, etcd(t))
+		stores = append(stores, newEtcdStore(t))
 	}
 	for _, s := range stores {
-		all := &results{store: s.name, faults: faults}
-		t.Cleanup(func() { t.Log(all) })
-		for first := range min(*clusters, *count) {
+		summary := &results{store: s.name, faults: faults}
+		t.Cleanup(func() { t.Log(summary) })
+		for first := range min(*clusterCount, *faultCount) {
 			t.Run(fmt.Sprint(s.name, "-", first+1), func(t *testing.T) {
 				t.Parallel()
 				c := startCluster(t, s)
-				for i := first; i < *count; i += *clusters {
+				for i := first; i < *faultCount; i += *clusterCount {
 					if s.refusesEmpty && faults[i%len(faults)].wipes {
 						continue
 					}
 					o := c.strike(faults[i%len(faults)], i)
 					t.Log(o)
-					all.add(o)
+					summary.add(o)
 				}
-				all.addUsage(c)
+				summary.addUsage(c)
 			})
 		}
 	}
 }
 
-// strike injects a fault and waits until all is well again.
-func (c *cluster) strike(f fault, round int) outcome {
+// strike injects a fault, waits until the cluster is healthy again, and checks for lost rows.
+func (c *cluster) strike(f fault, round int) faultOutcome {
 	c.Helper()
 	c.awaitHealthy()
-	time.Sleep(time.Duration(round) * 3700 * time.Millisecond % loopWait) // each time elsewhere in Patroni's loop
+	time.Sleep(time.Duration(round) * 3700 * time.Millisecond % loopWait) // vary the phase within Patroni's loop
 	old, standby := c.awaitHealthy()
-	began := time.Now()
+	start := time.Now()
 	targets := []*machine{old}
 	if f.everywhere {
 		targets = c.machines
@@ -100,12 +100,12 @@ func (c *cluster) strike(f fault, round int) outcome {
 	for _, m := range targets {
 		m.signal(f.signal, f.parts...)
 	}
-	struck := time.Now()
-	o := outcome{fault: f.name}
+	injectedAt := time.Now()
+	o := faultOutcome{fault: f.name}
 	if len(targets) == 1 && slices.Contains(f.parts, database) {
-		o.promoted = c.awaitPromotion(struck).Sub(old.renewed(struck))
+		o.promoted = c.awaitPromotion(injectedAt).Sub(old.renewed(injectedAt))
 	}
-	time.Sleep(time.Until(began.Add(f.lasts)))
+	time.Sleep(time.Until(start.Add(f.lasts)))
 	for _, m := range targets {
 		if f.wipes {
 			m.wipe()
@@ -116,9 +116,9 @@ func (c *cluster) strike(f fault, round int) outcome {
 			m.signal(syscall.SIGCONT, f.parts...)
 		}
 	}
-	time.Sleep(loopWait) // an old primary may do harm now
+	time.Sleep(loopWait) // give a stale primary time to do harm
 	primary, _ := c.awaitHealthy()
-	o.gap = c.rows.gap(began)
+	o.gap = c.rows.gap(start)
 	lost, err := c.rows.lost(context.Background(), primary)
 	if err != nil {
 		c.Error(err)

@@ -17,15 +17,16 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// part is a directory of a machine. Its processes are those that work in it or below.
-type part string
+// component names a subdirectory of a machine. A process belongs to the component if its working directory is in that
+// subdirectory.
+type component string
 
 const (
-	database part = "database" // Patroni, PostgreSQL and their tools
-	member   part = "member"   // the sidecar, or the member of etcd
+	database component = "database" // Patroni, PostgreSQL and their tools
+	member   component = "member"   // the sidecar or the etcd member
 )
 
-// machine is a computer with a database and a member of the store.
+// machine simulates a host that runs a database and a member of the store.
 type machine struct {
 	t    *testing.T
 	name string
@@ -34,18 +35,19 @@ type machine struct {
 	rest, sql    string // addresses of Patroni and PostgreSQL
 	client, peer string // addresses of the member
 
-	commands map[part][]string
-	runs     map[part][]*exec.Cmd // all that were started, without their children
+	commands map[component][]string
+	runs     map[component][]*exec.Cmd // every process started, excluding children
 	running  sync.WaitGroup
 }
 
-// newMachine returns a machine on which nothing runs. Everything ends with the test.
+// newMachine returns a machine with no running processes. Any that are started later are killed when the test
+// finishes.
 func newMachine(t *testing.T, root, name string) *machine {
 	t.Helper()
 	addrs := chaos.FreeAddresses(t, 4)
 	m := &machine{t: t, name: name, dir: filepath.Join(root, name), rest: addrs[0], sql: addrs[1], client: addrs[2],
-		peer: addrs[3], commands: map[part][]string{}, runs: map[part][]*exec.Cmd{}}
-	for _, p := range []part{database, member} {
+		peer: addrs[3], commands: map[component][]string{}, runs: map[component][]*exec.Cmd{}}
+	for _, p := range []component{database, member} {
 		if err := os.MkdirAll(m.path(p), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -64,12 +66,12 @@ func newMachine(t *testing.T, root, name string) *machine {
 	return m
 }
 
-func (m *machine) path(p part, more ...string) string {
+func (m *machine) path(p component, more ...string) string {
 	return filepath.Join(append([]string{m.dir, string(p)}, more...)...)
 }
 
-// start starts the main process of each part.
-func (m *machine) start(parts ...part) {
+// start starts the main process of each component.
+func (m *machine) start(parts ...component) {
 	m.t.Helper()
 	for _, p := range parts {
 		log, err := os.OpenFile(m.path(p)+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -79,7 +81,7 @@ func (m *machine) start(parts ...part) {
 		cmd := exec.Command(m.commands[p][0], m.commands[p][1:]...)
 		cmd.Dir, cmd.Stdout, cmd.Stderr = m.path(p), log, log
 		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + m.path(p), "LC_ALL=C.UTF-8", "TZ=UTC",
-			"PATRONI_LOG_LEVEL=DEBUG"} // it then logs its requests to the store
+			"PATRONI_LOG_LEVEL=DEBUG"} // logs the requests to the store
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		if p == database {
 			cmd.SysProcAttr.Credential = chaos.PostgresUser(m.t)
@@ -90,15 +92,15 @@ func (m *machine) start(parts ...part) {
 			m.t.Fatal(err)
 		}
 		m.runs[p] = append(m.runs[p], cmd)
-		m.running.Go(func() { _ = cmd.Wait() }) // ends by a signal
+		m.running.Go(func() { _ = cmd.Wait() }) // the process is stopped by a signal
 	}
 }
 
-// quit stops the main process of a part in order, as systemd does, and leaves its children alone.
-func (m *machine) quit(p part) {
+// quit stops the main process of a component gracefully, as systemd does, and leaves its children running.
+func (m *machine) quit(p component) {
 	m.t.Helper()
 	main := m.runs[p][len(m.runs[p])-1].Process
-	chaos.Until(m.t, healthyWithin, m.name+" to stop "+string(p), func() error {
+	chaos.Until(m.t, healthyTimeout, m.name+" to stop "+string(p), func() error {
 		if err := main.Signal(syscall.SIGTERM); !errors.Is(err, os.ErrProcessDone) {
 			return fmt.Errorf("it still runs: %v", err)
 		}
@@ -106,48 +108,48 @@ func (m *machine) quit(p part) {
 	})
 }
 
-// signal sends a signal to all processes of the parts, also to those that start meanwhile. It
-// returns after killed processes are gone.
-func (m *machine) signal(s syscall.Signal, parts ...part) {
-	told := map[int]bool{}
-	for begun := time.Now(); ; {
+// signal sends s to all processes of the components, including those that start during the call. For SIGKILL, it
+// waits until they have exited.
+func (m *machine) signal(s syscall.Signal, parts ...component) {
+	signaled := map[int]bool{}
+	for start := time.Now(); ; {
 		left := 0
 		for _, pid := range m.processes(parts) {
-			if !told[pid] || s == syscall.SIGKILL {
+			if !signaled[pid] || s == syscall.SIGKILL {
 				left++
-				told[pid] = true
-				_ = syscall.Kill(pid, s) // it may have ended
+				signaled[pid] = true
+				_ = syscall.Kill(pid, s) // it may have exited already
 			}
 		}
 		if left == 0 {
 			return
 		}
-		if time.Since(begun) > time.Minute {
+		if time.Since(start) > time.Minute {
 			m.t.Errorf("%s: %d processes are left after %v", m.name, left, s)
 			return
 		}
 	}
 }
 
-// processes returns the IDs of all processes that work in the directories of the parts.
-func (m *machine) processes(parts []part) (all []int) {
+// processes returns the IDs of all processes that belong to the components.
+func (m *machine) processes(parts []component) (pids []int) {
 	links, _ := filepath.Glob("/proc/[0-9]*/cwd") // fails only for a malformed pattern
 	for _, link := range links {
 		dir, err := os.Readlink(link)
 		if err != nil {
-			continue // the process has ended
+			continue // the process has exited
 		}
 		for _, p := range parts {
 			if dir == m.path(p) || strings.HasPrefix(dir, m.path(p)+"/") {
 				pid, _ := strconv.Atoi(strings.Split(link, "/")[2])
-				all = append(all, pid)
+				pids = append(pids, pid)
 			}
 		}
 	}
-	return all
+	return pids
 }
 
-// wipe removes the data of a member that does not run.
+// wipe removes the data directory of the member, which must be stopped.
 func (m *machine) wipe() {
 	m.t.Helper()
 	if err := os.RemoveAll(m.path(member, "data")); err != nil {
@@ -157,7 +159,7 @@ func (m *machine) wipe() {
 
 // memory returns the resident memory of the member, in bytes.
 func (m *machine) memory() (sum int) {
-	for _, pid := range m.processes([]part{member}) {
+	for _, pid := range m.processes([]component{member}) {
 		var size, resident int
 		statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 		if err == nil {
@@ -171,7 +173,7 @@ func (m *machine) memory() (sum int) {
 	return sum
 }
 
-// cpu returns the processor time that the member took in all its runs. The cluster must have stopped.
+// cpu returns the total CPU time of the member across restarts. The cluster must be stopped.
 func (m *machine) cpu() (sum time.Duration) {
 	for _, c := range m.runs[member] {
 		sum += c.ProcessState.UserTime() + c.ProcessState.SystemTime()
@@ -179,10 +181,11 @@ func (m *machine) cpu() (sum time.Duration) {
 	return sum
 }
 
-// ofPatroni matches the lines of Patroni above the level DEBUG. Those of PostgreSQL have a time zone.
-var ofPatroni = regexp.MustCompile(`^\S+ \S+ (INFO|WARNING|ERROR): `)
+// patroniLogLine matches Patroni's log lines above DEBUG level. It excludes PostgreSQL's lines, which have a time
+// zone.
+var patroniLogLine = regexp.MustCompile(`^\S+ \S+ (INFO|WARNING|ERROR): `)
 
-// showLog logs the last lines of Patroni itself.
+// showLog copies the tail of Patroni's own log to the test log.
 func (m *machine) showLog() {
 	log, err := os.ReadFile(m.path(database) + ".log")
 	if err != nil {
@@ -190,7 +193,7 @@ func (m *machine) showLog() {
 	}
 	var own []string
 	for line := range strings.Lines(string(log)) {
-		if ofPatroni.MatchString(line) {
+		if patroniLogLine.MatchString(line) {
 			own = append(own, line)
 		}
 	}

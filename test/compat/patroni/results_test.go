@@ -8,36 +8,36 @@ import (
 	"time"
 )
 
-// outcome is what a fault did.
-type outcome struct {
+// faultOutcome is the measured effect of one fault.
+type faultOutcome struct {
 	fault    string
-	gap      time.Duration // the longest time in which no row was written
-	promoted time.Duration // from the last renewal by the old primary; 0 if that goes on
-	lost     int           // acknowledged rows
+	gap      time.Duration // longest period without a successful write
+	promoted time.Duration // time since the old primary's last renewal; 0 without a failover
+	lost     int           // number of acknowledged rows lost
 }
 
-func (o outcome) String() string {
+func (o faultOutcome) String() string {
 	return fmt.Sprintf("%-30s no writes for %4.1f s, promoted %4.1f s after the last renewal, %d rows lost", o.fault,
 		o.gap.Seconds(), o.promoted.Seconds(), o.lost)
 }
 
-// results are those of all clusters with one store.
+// results collects the measurements of all clusters that use the same kind of store.
 type results struct {
 	store    string
 	faults   []fault
 	mu       sync.Mutex
-	outcomes []outcome
-	memory   []int           // of each member, in bytes
-	cpu      []time.Duration // of each member, in an hour
+	outcomes []faultOutcome
+	memory   []int           // per member, in bytes
+	cpu      []time.Duration // per member and hour
 }
 
-func (r *results) add(o outcome) {
+func (r *results) add(o faultOutcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.outcomes = append(r.outcomes, o)
 }
 
-// addUsage ends a cluster and adds what its members needed.
+// addUsage stops a cluster and records the memory and CPU usage of its members.
 func (r *results) addUsage(c *cluster) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,19 +67,19 @@ func (r *results) String() string {
 			}
 		}
 		if len(gaps) > 0 {
-			fmt.Fprintf(&b, "| %s | %d | %s | %s | %d |\n", f.name, len(gaps), spread(gaps), spread(promoted), lost)
+			fmt.Fprintf(&b, "| %s | %d | %s | %s | %d |\n", f.name, len(gaps), formatMedianRange(gaps), formatMedianRange(promoted), lost)
 		}
 	}
 	if len(r.memory) > 0 {
 		slices.Sort(r.memory)
 		fmt.Fprintf(&b, "memory of a member: %d to %d MiB; processor time in an hour: %s\n", r.memory[0]>>20,
-			r.memory[len(r.memory)-1]>>20, spread(r.cpu))
+			r.memory[len(r.memory)-1]>>20, formatMedianRange(r.cpu))
 	}
 	return b.String()
 }
 
-// spread returns the median and the range of durations in seconds.
-func spread(all []time.Duration) string {
-	slices.Sort(all)
-	return fmt.Sprintf("%.1f s (%.1f–%.1f)", all[len(all)/2].Seconds(), all[0].Seconds(), all[len(all)-1].Seconds())
+// formatMedianRange formats the median and the range of durations in seconds. It sorts its argument.
+func formatMedianRange(durations []time.Duration) string {
+	slices.Sort(durations)
+	return fmt.Sprintf("%.1f s (%.1f–%.1f)", durations[len(durations)/2].Seconds(), durations[0].Seconds(), durations[len(durations)-1].Seconds())
 }

@@ -10,20 +10,20 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// store is a program in which Patroni keeps who leads. Each machine runs a member.
+// store is the distributed configuration store that holds Patroni's leader lock. Each machine runs one member.
 type store struct {
 	name    string
-	command func(m *machine, all []*machine) []string // of a member
-	section func(m *machine, all []*machine) string   // of Patroni's configuration
-	// refusesEmpty means that Patroni refuses the members after they have lost their disks, until it restarts: their
-	// cluster ID is the same, and their Raft term is lower.
+	command func(m *machine, all []*machine) []string // command line of a member
+	section func(m *machine, all []*machine) string   // section of Patroni's configuration
+	// refusesEmpty means that Patroni, until it is restarted, rejects members that have lost their disks, because
+	// they have the same cluster ID but a lower Raft term.
 	refusesEmpty bool
-	// revokesEarly means that a member that wakes up from a pause can revoke the lease of the new primary. Rows are
-	// lost then: see findings/etcd-woken-leader-revokes-renewed-lease.sh.
+	// revokesEarly means that a member that resumes after a pause can revoke the new primary's lease, which loses
+	// rows. See findings/etcd-woken-leader-revokes-renewed-lease.sh.
 	revokesEarly bool
 }
 
-var sidelock = store{
+var sidelockStore = store{
 	name: "sidelock",
 	command: func(m *machine, all []*machine) []string {
 		command := []string{chaos.Binary(), "serve", "--node", m.name, "--data-dir", "data", "--api-addr", m.client,
@@ -36,12 +36,12 @@ var sidelock = store{
 	section: func(m *machine, _ []*machine) string { return "consul:\n  host: " + m.client },
 }
 
-// etcd returns the store that Patroni's manual begins with. It is built from bench/peers.
-func etcd(t *testing.T) store {
+// newEtcdStore builds etcd from the module in bench/peers. etcd is the first store that Patroni's manual describes.
+func newEtcdStore(t *testing.T) store {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "etcd")
 	build := exec.Command("go", "build", "-o", program, "go.etcd.io/etcd/server/v3")
-	build.Dir, build.Env = "../../../bench/peers", append(os.Environ(), "CGO_ENABLED=0") // as its releases are built
+	build.Dir, build.Env = "../../../bench/peers", append(os.Environ(), "CGO_ENABLED=0") // as in etcd's release builds
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build etcd: %v\n%s", err, out)
 	}

@@ -12,27 +12,27 @@ import (
 )
 
 const (
-	writeEvery  = 100 * time.Millisecond
-	answerIn    = 3 * time.Second // otherwise a client gives the connection up
-	sqlPassword = "CHANGE-1"      // of deploy/patroni/patroni.yml
+	writeInterval = 100 * time.Millisecond
+	queryTimeout  = 3 * time.Second // a client then closes the connection
+	sqlPassword   = "CHANGE-1"      // from deploy/patroni/patroni.yml
 )
 
-// rows are what clients wrote, and when they were told that it is stored.
-type rows struct {
+// rowTracker records which rows the clients wrote and when each write was acknowledged.
+type rowTracker struct {
 	mu    sync.Mutex
 	next  int
 	acked map[int]time.Time
 }
 
 func connect(ctx context.Context, m *machine) (*pgconn.PgConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerIn)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	return pgconn.Connect(ctx, fmt.Sprintf("postgres://postgres:%s@%s/postgres?sslmode=disable", sqlPassword, m.sql))
 }
 
 // query returns the first column of a result.
 func query(ctx context.Context, c *pgconn.PgConn, sql string) (column []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerIn)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	results, err := c.Exec(ctx, sql).ReadAll()
 	for _, r := range results {
@@ -43,11 +43,11 @@ func query(ctx context.Context, c *pgconn.PgConn, sql string) (column []string, 
 	return column, err
 }
 
-// write is a client that knows one machine and inserts rows there whenever that works. So the old
-// primary has clients too when it wakes up.
-func (r *rows) write(ctx context.Context, m *machine) {
+// write inserts rows on machine m whenever it accepts them, until ctx is done. Each machine has its own writer, so a
+// former primary still has a client when it resumes.
+func (r *rowTracker) write(ctx context.Context, m *machine) {
 	var c *pgconn.PgConn
-	for ; ctx.Err() == nil; time.Sleep(writeEvery) {
+	for ; ctx.Err() == nil; time.Sleep(writeInterval) {
 		if c == nil || c.IsClosed() {
 			var err error
 			if c, err = connect(ctx, m); err != nil {
@@ -70,8 +70,8 @@ func (r *rows) write(ctx context.Context, m *machine) {
 	}
 }
 
-// lost returns the acknowledged rows that a database does not have. It forgets them.
-func (r *rows) lost(ctx context.Context, m *machine) (lost []int, err error) {
+// lost returns the acknowledged rows that are missing from the database on m, and stops tracking them.
+func (r *rowTracker) lost(ctx context.Context, m *machine) (lost []int, err error) {
 	r.mu.Lock()
 	var acked []int
 	for row := range r.acked {
@@ -87,14 +87,14 @@ func (r *rows) lost(ctx context.Context, m *machine) (lost []int, err error) {
 	if err != nil {
 		return nil, err
 	}
-	there := map[string]bool{}
+	present := map[string]bool{}
 	for _, n := range column {
-		there[n] = true
+		present[n] = true
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, row := range acked {
-		if !there[strconv.Itoa(row)] {
+		if !present[strconv.Itoa(row)] {
 			lost = append(lost, row)
 			delete(r.acked, row)
 		}
@@ -103,8 +103,8 @@ func (r *rows) lost(ctx context.Context, m *machine) (lost []int, err error) {
 	return lost, nil
 }
 
-// gap returns the longest time since a moment in which no row was acknowledged.
-func (r *rows) gap(since time.Time) (longest time.Duration) {
+// gap returns the longest period after since in which no write was acknowledged.
+func (r *rowTracker) gap(since time.Time) (longest time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	times := []time.Time{since, time.Now()}

@@ -24,19 +24,18 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// serverRole is set in the process of a Vault server.
-const serverRole = "SIDELOCK_TEST_VAULT"
+// serverEnv is the environment variable that makes the test binary run as a Vault server.
+const serverEnv = "SIDELOCK_TEST_VAULT"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(serverRole) != "" {
+	if os.Getenv(serverEnv) != "" {
 		fmt.Fprintln(os.Stderr, serve(os.Args[1], os.Args[2], os.Args[3], os.Args[4]))
 		os.Exit(1)
 	}
 	os.Exit(chaos.Main(m))
 }
 
-// serve runs Vault as `vault server` does, without its plugins. It ends at SIGTERM, or with the process that
-// started it.
+// serve runs Vault like `vault server`, but without plugins. The process exits on SIGTERM or when its parent exits.
 func serve(addr, clusterAddr, storage, sidecar string) error {
 	log := hclog.New(&hclog.LoggerOptions{Level: hclog.Info})
 	files, err := file.NewFileBackend(map[string]string{"path": storage}, log)
@@ -88,7 +87,7 @@ type server struct {
 	args    []string
 	log     string
 	api     *api.Client
-	key     string // unseals it
+	key     string // unseal key
 	process *exec.Cmd
 	input   io.Closer
 }
@@ -112,7 +111,7 @@ func newServer(t *testing.T, sidecar *chaos.Node, storage string) *server {
 	return s
 }
 
-// start starts the process, and unseals it if it has a key.
+// start starts the server process and unseals it if the key is known.
 func (s *server) start() {
 	s.t.Helper()
 	log, err := os.OpenFile(s.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -121,9 +120,9 @@ func (s *server) start() {
 	}
 	defer log.Close()
 	s.process = exec.Command(os.Args[0], s.args...)
-	s.process.Env = []string{serverRole + "=yes"}
+	s.process.Env = []string{serverEnv + "=yes"}
 	s.process.Stdout, s.process.Stderr = log, log
-	if s.input, err = s.process.StdinPipe(); err == nil { // it ends with this process
+	if s.input, err = s.process.StdinPipe(); err == nil { // so that the child exits with this process
 		err = s.process.Start()
 	}
 	if err != nil {
@@ -160,6 +159,6 @@ func (s *server) signal(signal syscall.Signal) {
 }
 
 func (s *server) kill() {
-	_ = s.process.Process.Kill() // it may have ended
+	_ = s.process.Process.Kill() // it may have exited already
 	_ = s.process.Wait()
 }

@@ -1,6 +1,10 @@
-// Lease works while it leads an election of client-go, with the durations that Kubernetes' own programs
-// use: lease DIR KUBECONFIG. Command probe judges the records. The program is a module of its own, so
-// that sidelock does not depend on client-go.
+// Lease records work while it is the leader of a client-go election, using the same durations as the Kubernetes
+// control plane. Usage:
+//
+//	lease DIR KUBECONFIG
+//
+// The probe command analyzes the records. This program is a separate module so that sidelock does not depend on
+// client-go.
 package main
 
 import (

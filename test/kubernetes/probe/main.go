@@ -1,12 +1,12 @@
-// Probe is an application for tests on a cluster:
+// Probe is a sample application for tests on Kubernetes. Usage:
 //
-//	probe observe DIR           holds a lock of its own, takes another one twice a second, and notes losses and outages
-//	probe compete DIR           takes the lock that all pods want, for 1 s and for 40 s in turn
-//	probe lead DIR              works while it leads an election
-//	probe check DIR             checks that one held the lock at a time
-//	probe times DIR FROM TO     prints for how long nobody led, and for how long two did (Unix times in seconds)
+//	probe observe DIR           holds one lock, acquires another twice a second, and logs losses and outages
+//	probe compete DIR           contends for a lock shared by all pods, holding it for 1 s and 40 s alternately
+//	probe lead DIR              works while it is the leader of an election
+//	probe check DIR             verifies that the lock had one holder at a time
+//	probe times DIR FROM TO     prints the time with no leader and with two leaders (Unix times in seconds)
 //
-// DIR has a file for each pod. Those of compete and lead have a record for each 5 ms of work.
+// DIR contains one file per pod. The compete and lead commands write a record for every 5 ms of work.
 package main
 
 import (
@@ -47,9 +47,9 @@ func run(ctx context.Context, args []string) error {
 	case command == "lead" && len(args) == 2:
 		return lead(ctx, c, filepath.Join(args[1], host))
 	case command == "check" && len(args) == 2:
-		return check(args[1])
+		return checkExclusive(args[1])
 	case command == "times" && len(args) == 4:
-		return times(args[1], args[2], args[3])
+		return printTimes(args[1], args[2], args[3])
 	}
 	return fmt.Errorf("unknown arguments: %q", args)
 }

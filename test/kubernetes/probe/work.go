@@ -11,31 +11,31 @@ import (
 	"github.com/sidelock/sidelock/test/kubernetes/work"
 )
 
-// held is what a lock and a leadership have in common.
-type held interface {
+// grant is the interface shared by a lock and a leadership.
+type grant interface {
 	Context() context.Context
 	Token() uint64
 	Release(context.Context) error
 }
 
-// compete takes one lock again and again, and works for 1 s and for 40 s in turn. A holder that is cut off
-// while it works for longer than the TTL must notice its loss.
+// compete repeatedly acquires one lock and works for 1 s and 40 s alternately. The long term exceeds the TTL, so a
+// holder that is partitioned during it must notice the loss.
 func compete(ctx context.Context, c *client.Client, name string) error {
-	return workAgainAndAgain(ctx, name, []time.Duration{time.Second, 40 * time.Second}, func() (held, error) {
+	return workLoop(ctx, name, []time.Duration{time.Second, 40 * time.Second}, func() (grant, error) {
 		return c.Lock(ctx, "common", client.LockOptions{})
 	})
 }
 
-// lead campaigns in an election, and works while it leads.
+// lead campaigns in an election and works while it is the leader.
 func lead(ctx context.Context, c *client.Client, name string) error {
-	return workAgainAndAgain(ctx, name, []time.Duration{1000 * time.Hour}, func() (held, error) {
+	return workLoop(ctx, name, []time.Duration{1000 * time.Hour}, func() (grant, error) {
 		return c.Campaign(ctx, "leader", "", client.HoldOptions{})
 	})
 }
 
-// workAgainAndAgain works whenever it has what acquire waits for, until ctx ends. It gives that up
-// after each of the terms in turn.
-func workAgainAndAgain(ctx context.Context, name string, terms []time.Duration, acquire func() (held, error)) error {
+// workLoop repeatedly calls acquire, works, and releases the grant until ctx is done. It cycles through terms for the
+// duration of each period of work.
+func workLoop(ctx context.Context, name string, terms []time.Duration, acquire func() (grant, error)) error {
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func workAgainAndAgain(ctx context.Context, name string, terms []time.Duration, 
 	for grants := 0; ctx.Err() == nil; {
 		h, err := acquire()
 		if err != nil {
-			continue // the client has already retried with pauses
+			continue // the client has already retried with backoff
 		}
 		if err := workOnce(ctx, file, terms[grants%len(terms)], h); err != nil {
 			return err
@@ -54,21 +54,21 @@ func workAgainAndAgain(ctx context.Context, name string, terms []time.Duration, 
 	return nil
 }
 
-func workOnce(ctx context.Context, file *os.File, term time.Duration, h held) error {
+func workOnce(ctx context.Context, file *os.File, term time.Duration, h grant) error {
 	defer h.Release(context.Background())
 	end := time.Now().Add(term)
-	may := func() bool { return h.Context().Err() == nil && ctx.Err() == nil && time.Now().Before(end) }
-	if err := work.Do(may, file, h.Token()); err != nil {
+	mayWork := func() bool { return h.Context().Err() == nil && ctx.Err() == nil && time.Now().Before(end) }
+	if err := work.Do(mayWork, file, h.Token()); err != nil {
 		return err
 	}
 	if h.Context().Err() != nil {
 		fmt.Println("LOST:", context.Cause(h.Context()))
-		return work.Lose(file, h.Token())
+		return work.RecordLoss(file, h.Token())
 	}
 	return nil
 }
 
-func check(dir string) error {
+func checkExclusive(dir string) error {
 	records, err := work.Read(dir)
 	if err != nil {
 		return err
@@ -81,19 +81,19 @@ func check(dir string) error {
 			lost++
 		}
 	}
-	warned, err := work.Check(terms)
+	margin, err := work.Check(terms)
 	if err != nil {
 		return err
 	}
 	fmt.Printf("%d grants to %d pods, one at a time, with rising tokens; %d lost", len(terms), len(holders), lost)
-	if warned > 0 {
-		fmt.Printf(", noticed at least %v before the next grant", warned.Round(time.Millisecond))
+	if margin > 0 {
+		fmt.Printf(", noticed at least %v before the next grant", margin.Round(time.Millisecond))
 	}
 	fmt.Println()
 	return nil
 }
 
-func times(dir, from, to string) error {
+func printTimes(dir, from, to string) error {
 	records, err := work.Read(dir)
 	if err != nil {
 		return err

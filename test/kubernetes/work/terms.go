@@ -8,7 +8,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/history"
 )
 
-// A Term is the time from the first to the last record of a program with one token.
+// A Term is the interval from the first to the last record that a program wrote with one token.
 type Term struct {
 	Program     string
 	Token       uint64
@@ -16,7 +16,7 @@ type Term struct {
 	Lost        bool
 }
 
-// Terms returns the terms of the records in the order of their tokens.
+// Terms groups the records into terms, sorted by token.
 func Terms(records []Record) []Term {
 	type key struct {
 		program string
@@ -45,13 +45,13 @@ func Terms(records []Record) []Term {
 	return sorted
 }
 
-// Check returns an error if a term began before the end of one with a smaller token. Otherwise there was
-// one holder at a time, and tokens rose. It also returns the shortest time from a noticed loss to the
-// next term, or 0 if there was none.
-func Check(terms []Term) (warned time.Duration, err error) {
+// Check verifies that there was one holder at a time and that tokens increased: it returns an error if a term started
+// before one with a smaller token finished. It also returns the shortest time between a detected loss and the next
+// term, or 0 if no loss was followed by another term.
+func Check(terms []Term) (margin time.Duration, err error) {
 	intervals := make([]history.Interval, len(terms))
 	for i, t := range terms {
-		// The program still worked at t.Last, whereas an interval excludes its end.
+		// The program was still working at t.Last, but an interval excludes its end.
 		intervals[i] = history.Interval{Name: "the lock", Holder: t.Program, Token: t.Token, Start: t.First,
 			End: t.Last.Add(time.Nanosecond)}
 	}
@@ -59,9 +59,9 @@ func Check(terms []Term) (warned time.Duration, err error) {
 		return 0, violations[0]
 	}
 	for i := 1; i < len(terms); i++ {
-		if gap := terms[i].First.Sub(terms[i-1].Last); terms[i-1].Lost && (warned == 0 || gap < warned) {
-			warned = gap
+		if gap := terms[i].First.Sub(terms[i-1].Last); terms[i-1].Lost && (margin == 0 || gap < margin) {
+			margin = gap
 		}
 	}
-	return warned, nil
+	return margin, nil
 }

@@ -6,16 +6,15 @@ import (
 	"time"
 )
 
-// stall is the longest time between two records of a program that still works. A busy machine delays
-// records. A paused program writes none.
-const stall = 250 * time.Millisecond
+// maxRecordGap is the longest gap between two records for which a program still counts as working. A busy machine
+// only delays records, whereas a paused program writes none.
+const maxRecordGap = 250 * time.Millisecond
 
-// Times returns for how long nobody worked between two points in time, and for how long two or more
-// programs did.
+// Times returns how long no program was working between from and to, and how long two or more were.
 func Times(records []Record, from, to time.Time) (none, two time.Duration) {
 	type change struct {
 		time time.Time
-		by   int // how many programs more work
+		by   int // change in the number of working programs
 	}
 	changes := []change{{to, 0}}
 	for _, s := range spans(records) {
@@ -45,7 +44,7 @@ func Times(records []Record, from, to time.Time) (none, two time.Duration) {
 
 type span struct{ from, to time.Time }
 
-// spans returns when each program worked without a stall. One record counts for a step.
+// spans returns the intervals in which each program worked without a pause. Each record covers one recordInterval.
 func spans(records []Record) []span {
 	records = slices.Clone(records)
 	slices.SortFunc(records, func(a, b Record) int {
@@ -55,10 +54,10 @@ func spans(records []Record) []span {
 	for i, r := range records {
 		switch {
 		case r.Lost:
-		case i > 0 && records[i-1].Program == r.Program && !records[i-1].Lost && r.Time.Sub(records[i-1].Time) <= stall:
-			spans[len(spans)-1].to = r.Time.Add(step)
+		case i > 0 && records[i-1].Program == r.Program && !records[i-1].Lost && r.Time.Sub(records[i-1].Time) <= maxRecordGap:
+			spans[len(spans)-1].to = r.Time.Add(recordInterval)
 		default:
-			spans = append(spans, span{r.Time, r.Time.Add(step)})
+			spans = append(spans, span{r.Time, r.Time.Add(recordInterval)})
 		}
 	}
 	return spans

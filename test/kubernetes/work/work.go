@@ -1,6 +1,6 @@
-// Package work records when programs believe that they may work, and compares these times. It is
-// for tests with several programs on one machine, because all must read the same clock. It is not
-// for other modules: any release may change it.
+// Package work records the times at which programs believe that they hold a lock or a leadership, and checks those
+// times for gaps and overlaps. The programs must run on one machine so that they share a clock. The package is not
+// intended for use by other modules, and any release may change it.
 package work
 
 import (
@@ -12,23 +12,23 @@ import (
 	"time"
 )
 
-// step is the time between two records of one program.
-const step = 5 * time.Millisecond
+// recordInterval is the time between two records of one program.
+const recordInterval = 5 * time.Millisecond
 
-// A Record says that a program believed at a time that it may work.
+// A Record states that a program believed at a given time that it was allowed to work.
 type Record struct {
-	Program string // the name of its file
+	Program string // name of the program's file
 	Time    time.Time
-	Token   uint64 // names the term; greater than that of the terms before
+	Token   uint64 // identifies the term; increases with each term
 	Lost    bool   // the program lost this term
 }
 
-// Do records every 5 ms that the program may work, until may returns false. Each program has its own
-// file. Each record is written at once, so it survives the end of the process.
-func Do(may func() bool, file *os.File, token uint64) error {
-	ticker := time.NewTicker(step)
+// Do writes a record every 5 ms until mayWork returns false. Each program needs its own file. Writes are unbuffered,
+// so the records survive if the process is killed.
+func Do(mayWork func() bool, file *os.File, token uint64) error {
+	ticker := time.NewTicker(recordInterval)
 	defer ticker.Stop()
-	for may() {
+	for mayWork() {
 		if err := write(file, token, ""); err != nil {
 			return err
 		}
@@ -37,13 +37,13 @@ func Do(may func() bool, file *os.File, token uint64) error {
 	return nil
 }
 
-// Lose records that the program has noticed the loss of its term.
-func Lose(file *os.File, token uint64) error {
+// RecordLoss records that the program has noticed the loss of its term.
+func RecordLoss(file *os.File, token uint64) error {
 	return write(file, token, " lost")
 }
 
-func write(file *os.File, token uint64, end string) error {
-	_, err := fmt.Fprintf(file, "%s %d%s\n", time.Now().Format(time.RFC3339Nano), token, end)
+func write(file *os.File, token uint64, suffix string) error {
+	_, err := fmt.Fprintf(file, "%s %d%s\n", time.Now().Format(time.RFC3339Nano), token, suffix)
 	return err
 }
 
@@ -55,7 +55,7 @@ func Read(dir string) ([]Record, error) {
 	}
 	var all []Record
 	for _, name := range files {
-		records, err := read(name)
+		records, err := readFile(name)
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +64,7 @@ func Read(dir string) ([]Record, error) {
 	return all, nil
 }
 
-func read(name string) ([]Record, error) {
+func readFile(name string) ([]Record, error) {
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, err

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// working returns the records of a program that works from one millisecond to another.
-func working(program string, token uint64, from, to int) []Record {
+// workRecords returns the records of a program that works between two Unix times in milliseconds.
+func workRecords(program string, token uint64, from, to int) []Record {
 	var records []Record
 	for ms := from; ms < to; ms += 5 {
 		records = append(records, Record{Program: program, Token: token, Time: time.UnixMilli(int64(ms))})
@@ -17,10 +17,10 @@ func working(program string, token uint64, from, to int) []Record {
 	return records
 }
 
-func TestTimes_PausedAndCutOff_CountsNoneAndTwo(t *testing.T) {
-	records := working("a", 1, 0, 1000)                        // paused for 3 s
-	records = append(records, working("a", 1, 4000, 5000)...)  // wakes, and believes for 1 s that it leads
-	records = append(records, working("b", 2, 3000, 10000)...) // its successor
+func TestTimes_PausedLeader_CountsGapsAndOverlap(t *testing.T) {
+	records := workRecords("a", 1, 0, 1000)                        // paused for 3 s
+	records = append(records, workRecords("a", 1, 4000, 5000)...)  // resumes and acts as a stale leader for 1 s
+	records = append(records, workRecords("b", 2, 3000, 10000)...) // its successor
 	none, two := Times(records, time.Unix(0, 0), time.Unix(12, 0))
 	if want := 4 * time.Second; none != want {
 		t.Errorf("nobody worked for %v, want %v", none, want)
@@ -30,29 +30,29 @@ func TestTimes_PausedAndCutOff_CountsNoneAndTwo(t *testing.T) {
 	}
 }
 
-func TestTimes_Window_LimitsBoth(t *testing.T) {
-	records := append(working("a", 1, 0, 5000), working("b", 2, 0, 5000)...)
+func TestTimes_Window_ClipsRecords(t *testing.T) {
+	records := append(workRecords("a", 1, 0, 5000), workRecords("b", 2, 0, 5000)...)
 	none, two := Times(records, time.Unix(1, 0), time.Unix(2, 0))
 	if none != 0 || two != time.Second {
 		t.Errorf("got %v and %v, want 0s and 1s", none, two)
 	}
 }
 
-func TestCheck_HandOver_SaysHowEarlyTheLossWasNoticed(t *testing.T) {
-	records := append(working("a", 1, 0, 1000), Record{Program: "a", Token: 1, Time: time.Unix(1, 0), Lost: true})
-	records = append(records, working("b", 2, 1300, 2000)...)
+func TestCheck_LossBeforeNextTerm_ReturnsMargin(t *testing.T) {
+	records := append(workRecords("a", 1, 0, 1000), Record{Program: "a", Token: 1, Time: time.Unix(1, 0), Lost: true})
+	records = append(records, workRecords("b", 2, 1300, 2000)...)
 	warned, err := Check(Terms(records))
 	if err != nil || warned != 300*time.Millisecond {
 		t.Errorf("got %v and %v, want 300ms", warned, err)
 	}
 }
 
-func TestCheck_TwoHoldersOrFallingTokens_Fails(t *testing.T) {
+func TestCheck_TwoHoldersOrDecreasingTokens_Fails(t *testing.T) {
 	for name, records := range map[string][]Record{
-		"two holders":    append(working("a", 1, 0, 1000), working("b", 2, 900, 2000)...),
-		"same instant":   append(working("a", 1, 0, 1000), working("b", 2, 995, 2000)...),
-		"falling tokens": append(working("a", 2, 0, 1000), working("b", 1, 1100, 2000)...),
-		"one token":      append(working("a", 1, 0, 1000), working("b", 1, 900, 2000)...),
+		"two holders":    append(workRecords("a", 1, 0, 1000), workRecords("b", 2, 900, 2000)...),
+		"same instant":   append(workRecords("a", 1, 0, 1000), workRecords("b", 2, 995, 2000)...),
+		"falling tokens": append(workRecords("a", 2, 0, 1000), workRecords("b", 1, 1100, 2000)...),
+		"one token":      append(workRecords("a", 1, 0, 1000), workRecords("b", 1, 900, 2000)...),
 	} {
 		if _, err := Check(Terms(records)); err == nil {
 			t.Errorf("%s: no error", name)
@@ -60,7 +60,7 @@ func TestCheck_TwoHoldersOrFallingTokens_Fails(t *testing.T) {
 	}
 }
 
-func TestDo_FileOfRecords_IsReadBack(t *testing.T) {
+func TestRecords_RoundTrip(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		file, err := os.Create(filepath.Join(dir, "web-0"))
@@ -72,7 +72,7 @@ func TestDo_FileOfRecords_IsReadBack(t *testing.T) {
 		if err := Do(func() bool { return time.Now().Before(end) }, file, 7); err != nil {
 			t.Fatal(err)
 		}
-		if err := Lose(file, 7); err != nil {
+		if err := RecordLoss(file, 7); err != nil {
 			t.Fatal(err)
 		}
 	})

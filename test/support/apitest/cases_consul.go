@@ -3,9 +3,9 @@ package apitest
 import "strings"
 
 const (
-	keyPath = "/v1/kv/bad/input"
-	unknown = "00000000-0000-4000-8000-000000000000" // no session has this ID
-	noTxn   = "sidelock supports only transactions that consist of a single KV operation with the verb set or cas; " +
+	keyPath          = "/v1/kv/bad/input"
+	unknownSessionID = "00000000-0000-4000-8000-000000000000" // no session has this ID
+	noTxn            = "sidelock supports only transactions that consist of a single KV operation with the verb set or cas; " +
 		"change one key at a time, with cas=INDEX if it must not have changed"
 	noServices  = "sidelock registers no services: leave service_registration out of Vault's configuration, and register other programs in Consul itself"
 	noSession   = "invalid session: it has ended, or never was; create another"
@@ -14,28 +14,28 @@ const (
 	otherChecks = "sidelock runs no health checks: a session can name serfHealth or none, and ends if it is not renewed"
 )
 
-// consul are requests of Consul's clients, and of others at Consul's paths.
-func consul() []Case {
-	return append(append(consulKeys(), consulSessions()...),
-		Case{Name: "Consul: transaction", Raw: request("PUT", "/v1/txn", "[]"), Status: 400, Text: noTxn},
-		Case{Name: "Consul: service", Raw: request("PUT", "/v1/agent/service/register", "{}"), Status: 400, Text: noServices},
-		Case{Name: "Consul: other method", Raw: request("POST", keyPath, ""), Status: 405, Code: "method_not_allowed"},
+// consulCases covers the Consul-compatible endpoints.
+func consulCases() []Case {
+	return append(append(consulKeyCases(), consulSessionCases()...),
+		Case{Name: "Consul: transaction", Raw: rawRequest("PUT", "/v1/txn", "[]"), Status: 400, Text: noTxn},
+		Case{Name: "Consul: service", Raw: rawRequest("PUT", "/v1/agent/service/register", "{}"), Status: 400, Text: noServices},
+		Case{Name: "Consul: other method", Raw: rawRequest("POST", keyPath, ""), Status: 405, Code: "method_not_allowed"},
 		Case{Name: "Consul: another part of its API", Raw: get("/v1/catalog/nodes"), Status: 404, Code: "not_found"},
 		Case{Name: "Consul: from a web page", Raw: get(keyPath, "Origin: http://evil.example"), Status: 403,
 			Text: "this looks like a request from a web page of another origin"},
-		Case{Name: "lease of a Consul session, renewed", Raw: request("PUT", "/v1/leases/sl_consul-"+unknown, ""),
+		Case{Name: "lease of a Consul session, renewed", Raw: rawRequest("PUT", "/v1/leases/sl_consul-"+unknownSessionID, ""),
 			Status: 400, Code: "invalid_lease"},
-		Case{Name: "lease of a Consul session, released", Raw: form("DELETE", lockPath, "token=1&lease=sl_consul-"+unknown),
+		Case{Name: "lease of a Consul session, released", Raw: formRequest("DELETE", lockPath, "token=1&lease=sl_consul-"+unknownSessionID),
 			Status: 400, Code: "invalid_lease"},
 	)
 }
 
-func consulKeys() []Case {
+func consulKeyCases() []Case {
 	var cases []Case
 	for _, key := range []string{"", "%00", "a%20b", "_a", "a:b", "a/b%2Bc", "caf%C3%A9", strings.Repeat("a", 129)} {
 		cases = append(cases, Case{Name: "Consul: read the key " + key, Raw: get("/v1/kv/" + key), Status: 404},
-			Case{Name: "Consul: write the key " + key, Raw: request("PUT", "/v1/kv/"+key, "x"), Status: 400, Text: badKey},
-			Case{Name: "Consul: delete the key " + key, Raw: request("DELETE", "/v1/kv/"+key, ""), Status: 400, Text: badKey})
+			Case{Name: "Consul: write the key " + key, Raw: rawRequest("PUT", "/v1/kv/"+key, "x"), Status: 400, Text: badKey},
+			Case{Name: "Consul: delete the key " + key, Raw: rawRequest("DELETE", "/v1/kv/"+key, ""), Status: 400, Text: badKey})
 	}
 	for _, c := range []struct {
 		method, query string
@@ -47,25 +47,25 @@ func consulKeys() []Case {
 		{"GET", "index=1&wait=-5s", 400, "wait is a duration such as 15s"},
 		{"GET", "consistent=%zz", 400, "the query string is not well escaped"},
 		{"PUT", "cas=one", 400, "cas is an integer from 0 to 2^64-1"},
-		{"PUT", "cas=0&acquire=" + unknown, 400, "give one of acquire, release and cas"},
+		{"PUT", "cas=0&acquire=" + unknownSessionID, 400, "give one of acquire, release and cas"},
 		{"PUT", "acquire=", 400, "acquire and release take the ID of a session"},
-		{"PUT", "acquire=" + unknown + "&release=" + unknown, 400, "give one of acquire, release and cas"},
-		{"PUT", "acquire=" + unknown + "&flags=18446744073709551616", 400, "flags is an integer from 0 to 2^64-1"},
-		{"PUT", "acquire=" + unknown, 500, noSession},
+		{"PUT", "acquire=" + unknownSessionID + "&release=" + unknownSessionID, 400, "give one of acquire, release and cas"},
+		{"PUT", "acquire=" + unknownSessionID + "&flags=18446744073709551616", 400, "flags is an integer from 0 to 2^64-1"},
+		{"PUT", "acquire=" + unknownSessionID, 500, noSession},
 		{"PUT", "acquire=" + strings.ToUpper("abcdef00-0000-4000-8000-000000000000"), 500, noSession},
 		{"PUT", "acquire=" + Secret, 500, noSession},
-		{"PUT", "release=" + unknown, 200, "false"},
+		{"PUT", "release=" + unknownSessionID, 200, "false"},
 		{"DELETE", "cas=x", 400, "cas is an integer from 0 to 2^64-1"},
 		{"DELETE", "", 200, "true"},
 	} {
 		cases = append(cases, Case{Name: "Consul: " + c.method + " key?" + c.query,
-			Raw: request(c.method, keyPath+"?"+c.query, ""), Status: c.status, Text: c.text})
+			Raw: rawRequest(c.method, keyPath+"?"+c.query, ""), Status: c.status, Text: c.text})
 	}
-	return append(cases, Case{Name: "Consul: large value", Raw: request("PUT", keyPath+"?acquire="+unknown,
+	return append(cases, Case{Name: "Consul: large value", Raw: rawRequest("PUT", keyPath+"?acquire="+unknownSessionID,
 		strings.Repeat("a", 32<<10+1)), Status: 400, Text: "the value of a lock may have 32768 bytes, this one has 32769"})
 }
 
-func consulSessions() []Case {
+func consulSessionCases() []Case {
 	var cases []Case
 	for _, c := range []struct {
 		body   string
@@ -87,41 +87,41 @@ func consulSessions() []Case {
 		{`{"TTL": "15s", "Name": "a\u0000b"}`, 400, "keys and values are printable UTF-8, keys not empty"},
 		{`{"TTL": "15s", "Node": "a\nb"}`, 400, "owner must have 1 to 256 bytes of printable UTF-8"},
 	} {
-		cases = append(cases, Case{Name: "Consul: session " + c.body, Raw: request("PUT", "/v1/session/create", c.body),
+		cases = append(cases, Case{Name: "Consul: session " + c.body, Raw: rawRequest("PUT", "/v1/session/create", c.body),
 			Status: c.status, Text: c.text})
 	}
 	return append(cases,
-		Case{Name: "Consul: renew an unknown session", Raw: request("PUT", "/v1/session/renew/"+unknown, ""), Status: 404,
+		Case{Name: "Consul: renew an unknown session", Raw: rawRequest("PUT", "/v1/session/renew/"+unknownSessionID, ""), Status: 404,
 			Text: "the session has ended, or never was"},
-		Case{Name: "Consul: renew no session ID", Raw: request("PUT", "/v1/session/renew/..%2Fa", ""), Status: 404,
+		Case{Name: "Consul: renew no session ID", Raw: rawRequest("PUT", "/v1/session/renew/..%2Fa", ""), Status: 404,
 			Text: "the session has ended, or never was"},
-		Case{Name: "Consul: destroy an unknown session", Raw: request("PUT", "/v1/session/destroy/"+unknown, ""), Status: 200,
+		Case{Name: "Consul: destroy an unknown session", Raw: rawRequest("PUT", "/v1/session/destroy/"+unknownSessionID, ""), Status: 200,
 			Text: "true"},
-		Case{Name: "Consul: wait for a session wrongly", Raw: get("/v1/session/info/" + unknown + "?index=-1"), Status: 400,
+		Case{Name: "Consul: wait for a session wrongly", Raw: get("/v1/session/info/" + unknownSessionID + "?index=-1"), Status: 400,
 			Text: "index is an integer from 0 to 2^64-1"},
-		Case{Name: "Consul: describe an unknown session", Raw: get("/v1/session/info/" + unknown), Status: 200, Text: "[]"},
+		Case{Name: "Consul: describe an unknown session", Raw: get("/v1/session/info/" + unknownSessionID), Status: 200, Text: "[]"},
 	)
 }
 
-// consulTokens are API keys as Consul's clients send them.
-func consulTokens() []Case {
+// consulTokenCases covers API keys sent in the forms that Consul clients use.
+func consulTokenCases() []Case {
 	const reach = "the API key team does not reach the name "
 	return []Case{
 		{Name: "Consul: no token", Raw: get("/v1/kv/team-a/x"), Status: 401,
 			Text: "give an API key of this sidecar's as Consul's token: CONSUL_HTTP_TOKEN=KEY"},
 		{Name: "Consul: wrong token", Raw: get("/v1/kv/team-a/x", "X-Consul-Token: "+wrongKey), Status: 401,
 			Text: "this sidecar does not know the API key that was sent: it is mistyped, or no longer in the sidecar's access file"},
-		{Name: "Consul: token header", Raw: request("PUT", "/v1/kv/team-a/x?release="+unknown, "", "X-Consul-Token: "+
+		{Name: "Consul: token header", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", "X-Consul-Token: "+
 			TeamKey), Status: 200, Text: "false"},
-		{Name: "Consul: bearer token", Raw: request("PUT", "/v1/kv/team-a/x?release="+unknown, "", bearer(TeamKey)),
+		{Name: "Consul: bearer token", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", bearer(TeamKey)),
 			Status: 200, Text: "false"},
-		{Name: "Consul: token in the query string", Raw: request("PUT", "/v1/kv/team-a/x?release="+unknown+"&token="+TeamKey,
+		{Name: "Consul: token in the query string", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID+"&token="+TeamKey,
 			""), Status: 200, Text: "false"},
 		{Name: "Consul: key out of reach", Raw: get("/v1/kv/team-b/x", "X-Consul-Token: "+TeamKey), Status: 403,
 			Text: reach + `"team-b:x": its prefixes are shared.config, team-a`},
-		{Name: "Consul: an administrator deletes a free key", Raw: request("DELETE", "/v1/kv/team-a/x", "", bearer(AdminKey)),
+		{Name: "Consul: an administrator deletes a free key", Raw: rawRequest("DELETE", "/v1/kv/team-a/x", "", bearer(AdminKey)),
 			Status: 200, Text: "true"},
-		{Name: "Consul: a reader acquires", Raw: request("PUT", "/v1/kv/team-a/x?acquire="+unknown, "", "X-Consul-Token: "+
+		{Name: "Consul: a reader acquires", Raw: rawRequest("PUT", "/v1/kv/team-a/x?acquire="+unknownSessionID, "", "X-Consul-Token: "+
 			ReadKey), Status: 403,
 			Text: "the API key reader lacks the verb that this call takes, write: it has read"},
 	}

@@ -7,18 +7,18 @@ import (
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
-// The keys of KeysFile.
+// The API keys in KeysFile.
 const (
 	TeamKey   = "team-key-5c1d8e0f3a7b4926d1c8e5f2a9b3"    // reads and writes team-a and shared.config
 	ReadKey   = "read-key-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"    // reads team-a
 	WriteKey  = "write-key-7e6d5c4b3a29180f7e6d5c4b3a29"   // writes team-a
-	AdminKey  = "admin-key-c3d2e1f0a9b8c7d6e5f4a3b2c1d0"   // only administers, every name
-	EveryKey  = "every-key-19283746556473829101928374655"  // everything
+	AdminKey  = "admin-key-c3d2e1f0a9b8c7d6e5f4a3b2c1d0"   // admin verb only, on every name
+	EveryKey  = "every-key-19283746556473829101928374655"  // all verbs on every name
 	hashedKey = "sum-key-aa00bb11cc22dd33ee44ff5566778899" // reads team-a; the file has its digest
 	hashedSum = "689ac4892a0cc3bb3ccc8d971ed23ef848e773f6c655575bfeec40558d9a5298"
 )
 
-// KeysFile is the access file that the cases of KeyCases are for.
+// KeysFile is the API key file that [KeyCases] assumes.
 const KeysFile = `keys:
   - {name: team, key: ` + TeamKey + `, verbs: [read, write], prefixes: [team-a, shared.config]}
   - {name: reader, key: ` + ReadKey + `, verbs: [read], prefixes: [team-a]}
@@ -28,34 +28,33 @@ const KeysFile = `keys:
   - {name: hashed, sha256: ` + hashedSum + `, verbs: [read], prefixes: [team-a]}
 `
 
-// Secrets are what no answer and no log may have.
+// Secrets returns the strings that must not appear in any response or log.
 func Secrets() []string {
 	return []string{TeamKey, ReadKey, WriteKey, AdminKey, EveryKey, hashedKey, hashedSum, wrongKey}
 }
 
 const wrongKey = "wrong-key-ffeeddccbbaa99887766554433"
 
-// KeyInput sends every case of KeyCases to a server that has KeysFile, over connections of dial.
+// KeyInput sends all [KeyCases] to a server configured with [KeysFile], using dial to connect.
 func KeyInput(t *testing.T, dial Dial, check *openapicheck.Checker) {
 	for _, c := range KeyCases() {
-		t.Run(c.Name, func(t *testing.T) { run(t, dial, c, check) })
+		t.Run(c.Name, func(t *testing.T) { runCase(t, dial, c, check) })
 	}
 }
 
 func bearer(key string) string { return "Authorization: Bearer " + key }
 
-// KeyCases returns the table of who may call what. None but the accepted acquires leaves anything
-// behind.
+// KeyCases returns the authorization cases. Only the successful acquires leave state behind.
 func KeyCases() []Case {
 	var all []Case
-	for _, group := range [][]Case{openToAll(), withoutKey(), withAnotherKey(), lackingAVerb(), outOfReach(),
-		withinReach(), beforeTheKey(), consulTokens()} {
+	for _, group := range [][]Case{publicEndpointCases(), missingKeyCases(), invalidKeyCases(), missingVerbCases(), outOfScopeCases(),
+		inScopeCases(), preAuthCases(), consulTokenCases()} {
 		all = append(all, group...)
 	}
 	return all
 }
 
-func openToAll() []Case {
+func publicEndpointCases() []Case {
 	var cases []Case
 	for _, target := range []string{"/", "/livez", "/readyz", "/readyz?quorum=1", "/openapi.yaml", "/ui", "/ui/app.js"} {
 		cases = append(cases,
@@ -65,7 +64,7 @@ func openToAll() []Case {
 	return cases
 }
 
-func withoutKey() []Case {
+func missingKeyCases() []Case {
 	var cases []Case
 	for _, call := range []string{
 		"GET /v1/locks/team-a", "POST /v1/locks/team-a", "PUT /v1/locks/team-a", "DELETE /v1/locks/team-a",
@@ -78,15 +77,15 @@ func withoutKey() []Case {
 		"GET /health/leader/team-a", "GET /nothing", "PATCH /v1/locks/team-a", "GET /v1/locks/-a",
 	} {
 		method, target, _ := strings.Cut(call, " ")
-		cases = append(cases, Case{Name: "no key: " + call, Raw: request(method, target, ""), Status: 401,
+		cases = append(cases, Case{Name: "no key: " + call, Raw: rawRequest(method, target, ""), Status: 401,
 			Code: "unauthenticated"})
 	}
 	return append(cases,
-		Case{Name: "no key: HEAD", Raw: request("HEAD", "/v1/locks/team-a", ""), Status: 401,
+		Case{Name: "no key: HEAD", Raw: rawRequest("HEAD", "/v1/locks/team-a", ""), Status: 401,
 			Code: "not JSON: unexpected end of JSON input"},
-		Case{Name: "no key: bad parameters are not looked at", Raw: form("POST", "/v1/locks/team-a", "ttl=nonsense"),
+		Case{Name: "no key: bad parameters are not looked at", Raw: formRequest("POST", "/v1/locks/team-a", "ttl=nonsense"),
 			Status: 401, Code: "unauthenticated"},
-		Case{Name: "no key: a large body is not read", Raw: request("POST", "/v1/locks/team-a", "owner=a", formHeader,
+		Case{Name: "no key: a large body is not read", Raw: rawRequest("POST", "/v1/locks/team-a", "owner=a", formHeader,
 			"Content-Length: 1000000000"), Status: 401, Code: "unauthenticated"},
 		Case{Name: "no key: one in the query", Raw: get("/v1/locks/team-a?key=" + EveryKey), Status: 401,
 			Code: "unauthenticated"},
@@ -95,7 +94,7 @@ func withoutKey() []Case {
 	)
 }
 
-func withAnotherKey() []Case {
+func invalidKeyCases() []Case {
 	refused := func(name string, headers ...string) Case {
 		return Case{Name: "wrong key: " + name, Raw: get("/v1/locks/team-a", headers...), Status: 401,
 			Code: "unauthenticated"}
@@ -120,9 +119,9 @@ func withAnotherKey() []Case {
 	}
 }
 
-func lackingAVerb() []Case {
+func missingVerbCases() []Case {
 	forbidden := func(who, key, method, target, body string) Case {
-		return Case{Name: "verb: " + who + " " + method + " " + target, Raw: form(method, target, body, bearer(key)),
+		return Case{Name: "verb: " + who + " " + method + " " + target, Raw: formRequest(method, target, body, bearer(key)),
 			Status: 403, Code: "forbidden"}
 	}
 	lease := "lease=" + Secret
@@ -155,9 +154,9 @@ func lackingAVerb() []Case {
 	}
 }
 
-func outOfReach() []Case {
+func outOfScopeCases() []Case {
 	forbidden := func(key, method, target string) Case {
-		return Case{Name: "reach: " + method + " " + target, Raw: form(method, target, "", bearer(key)), Status: 403,
+		return Case{Name: "reach: " + method + " " + target, Raw: formRequest(method, target, "", bearer(key)), Status: 403,
 			Code: "forbidden"}
 	}
 	return []Case{
@@ -177,9 +176,9 @@ func outOfReach() []Case {
 	}
 }
 
-func withinReach() []Case {
+func inScopeCases() []Case {
 	ok := func(name, key, method, target, body string, status int) Case {
-		return Case{Name: "may: " + name, Raw: form(method, target, body, bearer(key)), Status: status}
+		return Case{Name: "may: " + name, Raw: formRequest(method, target, body, bearer(key)), Status: status}
 	}
 	return []Case{
 		ok("the name itself", TeamKey, "GET", "/v1/locks/team-a", "", 200),
@@ -201,26 +200,26 @@ func withinReach() []Case {
 		{Name: "may: more space", Raw: get("/v1/locks/team-a", "Authorization: BEARER   "+TeamKey+" "), Status: 200},
 		{Name: "may: whether it leads", Raw: get("/health/leader/team-a", bearer(ReadKey)), Status: 503, Code: "not_leading"},
 		{Name: "may: and asks for what is not there", Raw: get("/nothing", bearer(ReadKey)), Status: 404, Code: "not_found"},
-		{Name: "may: and uses another method", Raw: request("PATCH", "/v1/locks/team-a", "", bearer(ReadKey)), Status: 405,
+		{Name: "may: and uses another method", Raw: rawRequest("PATCH", "/v1/locks/team-a", "", bearer(ReadKey)), Status: 405,
 			Code: "method_not_allowed"},
 		{Name: "may: and has a bad name", Raw: get("/v1/locks/-a", bearer(EveryKey)), Status: 400, Code: "invalid_name"},
-		{Name: "may: and has a bad parameter", Raw: form("POST", "/v1/locks/team-a", "ttl=15", bearer(TeamKey)), Status: 400,
+		{Name: "may: and has a bad parameter", Raw: formRequest("POST", "/v1/locks/team-a", "ttl=15", bearer(TeamKey)), Status: 400,
 			Code: "invalid_ttl"},
-		{Name: "may: and removes nobody", Raw: request("DELETE", "/v1/cluster/members/n_nobody", "", bearer(AdminKey)),
+		{Name: "may: and removes nobody", Raw: rawRequest("DELETE", "/v1/cluster/members/n_nobody", "", bearer(AdminKey)),
 			Status: 404, Code: "no_such_member"},
-		{Name: "may: and sets a limit that is too low", Raw: form("PUT", "/v1/cluster/limits", "max_leases=99",
+		{Name: "may: and sets a limit that is too low", Raw: formRequest("PUT", "/v1/cluster/limits", "max_leases=99",
 			bearer(AdminKey)), Status: 400, Code: "invalid_request"},
-		{Name: "may: and sets a shortest TTL that is too long", Raw: form("PUT", "/v1/cluster/limits",
+		{Name: "may: and sets a shortest TTL that is too long", Raw: formRequest("PUT", "/v1/cluster/limits",
 			"min_ttl=11s", bearer(AdminKey)), Status: 400, Code: "invalid_ttl"},
-		{Name: "may: and removes what is no ID", Raw: request("DELETE", "/v1/cluster/members/a%00b", "", bearer(EveryKey)),
+		{Name: "may: and removes what is no ID", Raw: rawRequest("DELETE", "/v1/cluster/members/a%00b", "", bearer(EveryKey)),
 			Status: 404, Code: "no_such_member"},
-		{Name: "may: and forces without a reason", Raw: form("DELETE", "/v1/locks/team-a/holders/5", "", bearer(AdminKey)),
+		{Name: "may: and forces without a reason", Raw: formRequest("DELETE", "/v1/locks/team-a/holders/5", "", bearer(AdminKey)),
 			Status: 400, Code: "invalid_reason"},
 	}
 }
 
-// beforeTheKey is what no key helps against.
-func beforeTheKey() []Case {
+// preAuthCases covers requests that are rejected before authentication, whichever key they carry.
+func preAuthCases() []Case {
 	return []Case{
 		{Name: "first: host", Raw: get("/v1/locks/team-a", "Host: evil.example", bearer(EveryKey)), Status: 403,
 			Code: "host_not_allowed"},
@@ -228,7 +227,7 @@ func beforeTheKey() []Case {
 			Code: "host_not_allowed"},
 		{Name: "first: origin", Raw: get("/v1/locks/team-a", "Origin: http://evil.example", bearer(EveryKey)), Status: 403,
 			Code: "cross_origin"},
-		{Name: "first: a preflight", Raw: request("OPTIONS", "/v1/locks/team-a", "", "Origin: http://evil.example",
+		{Name: "first: a preflight", Raw: rawRequest("OPTIONS", "/v1/locks/team-a", "", "Origin: http://evil.example",
 			"Access-Control-Request-Headers: authorization"), Status: 403, Code: "cross_origin"},
 		{Name: "first: NUL in the header", Raw: get("/v1/locks/team-a", "Authorization: Bearer a\x00b"), Status: 400},
 	}

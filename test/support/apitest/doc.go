@@ -1,4 +1,3 @@
-// Package apitest holds the tables of bad input, and of who may call what. It speaks raw bytes over
-// TCP, so it can be held against any server that answers the API: the package's own, with a
-// stand-in for the node, or a real group.
+// Package apitest provides table-driven tests of input validation and authorization. It sends raw bytes over TCP, so
+// it can test any server that implements the API, whether backed by a fake node or by a real cluster.
 package apitest

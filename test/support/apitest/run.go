@@ -16,44 +16,43 @@ import (
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
-// answerTimeout bounds one case. Every case is answered at once, or the test has found something.
-const answerTimeout = 20 * time.Second
+// responseTimeout limits each case. No case should block, so reaching it indicates a bug.
+const responseTimeout = 20 * time.Second
 
-// Case is one request and the answer that it must get.
+// Case is a request and its expected response.
 type Case struct {
 	Name   string
 	Raw    string // the bytes sent
 	Status int
-	Code   string // of the problem document; "" where net/http answers before us, or where all is well
-	Text   string // the whole body, where a Consul client asks; it has no code
-	Close  bool   // close the sending side after Raw
+	Code   string // problem code; empty on success or if net/http rejects the request
+	Text   string // entire body, for the Consul API, which has no codes
+	Close  bool   // half-close the connection after sending Raw
 }
 
 // Dial opens a connection to a server.
 type Dial func() (net.Conn, error)
 
-// To dials an address (host:port).
+// To returns a Dial that connects to addr (host:port).
 func To(addr string) Dial { return func() (net.Conn, error) { return net.Dial("tcp", addr) } }
 
-// BadInput sends every case of Cases to the server at addr (host:port) and holds the answers
-// against the description.
+// BadInput sends all [Cases] to the server at addr (host:port) and validates the responses against the OpenAPI spec.
 func BadInput(t *testing.T, addr string, check *openapicheck.Checker) {
 	for _, c := range Cases() {
-		t.Run(c.Name, func(t *testing.T) { run(t, To(addr), c, check) })
+		t.Run(c.Name, func(t *testing.T) { runCase(t, To(addr), c, check) })
 	}
 }
 
-func run(t *testing.T, dial Dial, c Case, check *openapicheck.Checker) {
+func runCase(t *testing.T, dial Dial, c Case, check *openapicheck.Checker) {
 	conn, err := dial()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(answerTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(responseTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	// A server that refuses a large request early may close while we still send; its answer is there
-	// all the same.
+	// A server that rejects a large request early may close the connection while we are still sending. Its response
+	// can be read regardless.
 	_, sendErr := io.WriteString(conn, c.Raw)
 	if c.Close {
 		if err := conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
@@ -73,22 +72,22 @@ func run(t *testing.T, dial Dial, c Case, check *openapicheck.Checker) {
 	if resp.StatusCode != c.Status {
 		t.Fatalf("status %d, want %d: %s", resp.StatusCode, c.Status, body)
 	}
-	if got := code(resp, body); got != c.Code {
+	if got := problemCode(resp, body); got != c.Code {
 		t.Fatalf("code %q, want %q: %s", got, c.Code, body)
 	}
 	if c.Text != "" && string(body) != c.Text+"\n" {
 		t.Fatalf("%q, want %q", body, c.Text)
 	}
-	hygiene(t, resp, body)
+	checkResponseInvariants(t, resp, body)
 	u, err := url.Parse(target)
 	if check == nil || err != nil || c.Code == "" && c.Text == "" {
-		return // not a request that the description speaks of
+		return // not covered by the OpenAPI spec
 	}
 	check.Validate(t, &http.Request{Method: method, URL: u, Header: http.Header{}}, resp)
 }
 
-// hygiene is what holds for every answer whatever was asked.
-func hygiene(t *testing.T, resp *http.Response, body []byte) {
+// checkResponseInvariants checks the properties that every response must have.
+func checkResponseInvariants(t *testing.T, resp *http.Response, body []byte) {
 	t.Helper()
 	for name := range resp.Header {
 		if strings.HasPrefix(name, "Access-Control-") {
@@ -111,7 +110,7 @@ func hygiene(t *testing.T, resp *http.Response, body []byte) {
 	}
 }
 
-func code(resp *http.Response, body []byte) string {
+func problemCode(resp *http.Response, body []byte) string {
 	if resp.Header.Get("Content-Type") != "application/problem+json" {
 		return ""
 	}
@@ -131,23 +130,24 @@ func requestLine(raw string) (method, target string) {
 	return parts[0], parts[1]
 }
 
-// request writes one. Host is localhost and Content-Length right unless headers say otherwise.
-func request(method, target, body string, headers ...string) string {
+// rawRequest formats an HTTP/1.1 request. Unless headers override them, Host is localhost and Content-Length matches
+// the body.
+func rawRequest(method, target, body string, headers ...string) string {
 	var b strings.Builder
 	b.WriteString(method + " " + target + " HTTP/1.1\r\n")
-	if !has(headers, "Host:") {
+	if !hasHeader(headers, "Host:") {
 		b.WriteString("Host: localhost\r\n")
 	}
 	for _, h := range headers {
 		b.WriteString(h + "\r\n")
 	}
-	if body != "" && !has(headers, "Content-Length:") && !has(headers, "Transfer-Encoding:") {
+	if body != "" && !hasHeader(headers, "Content-Length:") && !hasHeader(headers, "Transfer-Encoding:") {
 		b.WriteString("Content-Length: " + strconv.Itoa(len(body)) + "\r\n")
 	}
 	return b.String() + "\r\n" + body
 }
 
-func has(headers []string, prefix string) bool {
+func hasHeader(headers []string, prefix string) bool {
 	for _, h := range headers {
 		if strings.HasPrefix(h, prefix) {
 			return true

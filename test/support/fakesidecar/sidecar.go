@@ -1,5 +1,5 @@
-// Package fakesidecar has a sidecar for tests of packages that use the Go client. It runs in fake
-// time, and answers nothing by itself.
+// Package fakesidecar provides a scripted sidecar for testing packages that use the Go client. It runs in fake time,
+// and the test supplies every response.
 package fakesidecar
 
 import (
@@ -19,32 +19,32 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// Sidecar hands each request to the test. It has no pipeline, so the client makes plain calls. It
-// is the transport of its clients.
+// Sidecar is an [http.RoundTripper] that passes each request to the test. It does not support pipelining, so its
+// clients fall back to unary requests.
 type Sidecar struct {
-	t     *testing.T
-	calls chan *Call
-	Down  atomic.Bool // nobody listens
-	over  atomic.Bool // the test is over: each lease has ended
+	t        *testing.T
+	calls    chan *Call
+	Down     atomic.Bool // if set, connections are refused
+	finished atomic.Bool // the test has returned; all leases are reported as ended
 }
 
-// Call is a request that the test has to answer.
+// Call is a request that awaits a response from the test.
 type Call struct {
-	What    string     // method and path
-	Values  url.Values // of the query and the body
-	Lease   string
-	request *http.Request
-	answers chan *http.Response
-	stream  *io.PipeWriter
+	What      string     // method and path
+	Values    url.Values // query and body parameters
+	Lease     string
+	request   *http.Request
+	responses chan *http.Response
+	stream    *io.PipeWriter
 }
 
-// Run runs a test in fake time. Its work in the background has a minute to end.
+// Run runs f in a synctest bubble, and then gives background goroutines a minute of fake time to exit.
 func Run(t *testing.T, f func(t *testing.T, s *Sidecar)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		s := &Sidecar{t: t, calls: make(chan *Call, 100)}
 		f(t, s)
-		s.over.Store(true)
+		s.finished.Store(true)
 		s.Down.Store(false)
 		for len(s.calls) > 0 {
 			(<-s.calls).Refuse(http.StatusGone, "lease_ended")
@@ -72,13 +72,13 @@ func (s *Sidecar) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, &net.OpError{Op: "dial", Net: "test", Err: errRefused}
 	}
 	c := &Call{What: r.Method + " " + r.URL.Path, Values: r.URL.Query(), Lease: r.Header.Get("Sidelock-Lease"),
-		request: r, answers: make(chan *http.Response, 1)}
+		request: r, responses: make(chan *http.Response, 1)}
 	switch {
 	case r.URL.Path == "/v1/pipeline":
 		_ = r.Body.Close()
-		c.refuse(http.StatusNotFound, "not_found")
-	case s.over.Load():
-		c.refuse(http.StatusGone, "lease_ended")
+		c.reject(http.StatusNotFound, "not_found")
+	case s.finished.Load():
+		c.reject(http.StatusGone, "lease_ended")
 	default:
 		if r.Body != nil {
 			text, _ := io.ReadAll(r.Body)
@@ -90,7 +90,7 @@ func (s *Sidecar) RoundTrip(r *http.Request) (*http.Response, error) {
 		s.calls <- c
 	}
 	select {
-	case resp := <-c.answers:
+	case resp := <-c.responses:
 		if resp.Request = r; c.stream != nil {
 			context.AfterFunc(r.Context(), func() { _ = c.stream.CloseWithError(r.Context().Err()) })
 		}
@@ -100,7 +100,7 @@ func (s *Sidecar) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// Next returns the next request; what is its method and path.
+// Next returns the next request, and fails the test unless its method and path equal what.
 func (s *Sidecar) Next(what string) *Call {
 	s.t.Helper()
 	c := s.Any()
@@ -110,7 +110,7 @@ func (s *Sidecar) Next(what string) *Call {
 	return c
 }
 
-// Any returns the next request, whatever it is.
+// Any returns the next request, regardless of its method and path.
 func (s *Sidecar) Any() *Call {
 	s.t.Helper()
 	select {
@@ -122,7 +122,7 @@ func (s *Sidecar) Any() *Call {
 	}
 }
 
-// Quiet fails if anything is asked that the test has not taken.
+// Quiet fails the test if there is a request that the test has not yet received.
 func (s *Sidecar) Quiet() {
 	s.t.Helper()
 	synctest.Wait()
@@ -133,13 +133,13 @@ func (s *Sidecar) Quiet() {
 	}
 }
 
-// Answer ends the request. header has pairs of names and values.
+// Answer responds to the request. The header arguments are alternating names and values.
 func (c *Call) Answer(status int, body string, header ...string) {
-	c.begin(status, io.NopCloser(strings.NewReader(body)), header...)
+	c.respond(status, io.NopCloser(strings.NewReader(body)), header...)
 	synctest.Wait()
 }
 
-func (c *Call) begin(status int, body io.ReadCloser, header ...string) {
+func (c *Call) respond(status int, body io.ReadCloser, header ...string) {
 	h := http.Header{"Content-Type": {"application/json"}}
 	if status >= http.StatusMultipleChoices {
 		h.Set("Content-Type", "application/problem+json")
@@ -147,21 +147,21 @@ func (c *Call) begin(status int, body io.ReadCloser, header ...string) {
 	for i := 0; i+1 < len(header); i += 2 {
 		h.Set(header[i], header[i+1])
 	}
-	c.answers <- &http.Response{StatusCode: status, Header: h, Body: body}
+	c.responses <- &http.Response{StatusCode: status, Header: h, Body: body}
 }
 
-// Refuse ends the request with a problem document; more are further members.
-func (c *Call) Refuse(status int, code string, more ...string) {
-	c.refuse(status, code, more...)
+// Refuse responds with a problem document. The extra arguments are additional JSON members.
+func (c *Call) Refuse(status int, code string, extra ...string) {
+	c.reject(status, code, extra...)
 	synctest.Wait()
 }
 
-func (c *Call) refuse(status int, code string, more ...string) {
-	members := append([]string{fmt.Sprintf(`"code":%q,"title":"a title","detail":"a detail","status":%d`, code, status)}, more...)
-	c.begin(status, io.NopCloser(strings.NewReader("{"+strings.Join(members, ",")+"}")))
+func (c *Call) reject(status int, code string, extra ...string) {
+	members := append([]string{fmt.Sprintf(`"code":%q,"title":"a title","detail":"a detail","status":%d`, code, status)}, extra...)
+	c.respond(status, io.NopCloser(strings.NewReader("{"+strings.Join(members, ",")+"}")))
 }
 
-// Grant answers that a lock is held, or an election led, for 15 s.
+// Grant responds that the lock or the leadership is granted for 15 s.
 func (c *Call) Grant(token int) {
 	state := "held"
 	if strings.Contains(c.What, "/elections/") {
@@ -171,21 +171,21 @@ func (c *Call) Grant(token int) {
 		c.Lease, token))
 }
 
-// Standby answers that others lead an election.
+// Standby responds that another candidate is the leader of the election.
 func (c *Call) Standby() {
 	c.Answer(http.StatusOK, fmt.Sprintf(
 		`{"name":"x","state":"standby","lease":%q,"ttl_ms":15000,"valid_for_ms":15000,"position":1}`, c.Lease))
 }
 
-// Released answers that a name is released.
+// Released responds that the resource has been released.
 func (c *Call) Released() { c.Answer(http.StatusOK, `{"name":"x","state":"released"}`) }
 
-// Say sends lines of a stream.
+// Say writes lines to a streaming response, starting the response if necessary.
 func (c *Call) Say(lines ...string) {
 	if c.stream == nil {
 		var body *io.PipeReader
 		body, c.stream = io.Pipe()
-		c.begin(http.StatusOK, body, "Content-Type", "application/x-ndjson")
+		c.respond(http.StatusOK, body, "Content-Type", "application/x-ndjson")
 	}
 	for _, line := range lines {
 		_, _ = io.WriteString(c.stream, line+"\n")
@@ -193,13 +193,13 @@ func (c *Call) Say(lines ...string) {
 	synctest.Wait()
 }
 
-// Gone reports whether the client has hung up.
+// Gone reports whether the client has canceled the request.
 func (c *Call) Gone() bool {
 	synctest.Wait()
 	return c.request.Context().Err() != nil
 }
 
-// Break breaks a stream.
+// Break aborts a streaming response with [io.ErrUnexpectedEOF].
 func (c *Call) Break() {
 	_ = c.stream.CloseWithError(io.ErrUnexpectedEOF)
 	synctest.Wait()

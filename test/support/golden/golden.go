@@ -1,4 +1,5 @@
-// Package golden compares the messages and files of this release with a checked-in text, for tests.
+// Package golden compares wire messages and file formats with checked-in golden files, so that tests detect changes
+// that could break compatibility between releases.
 package golden
 
 import (
@@ -16,49 +17,50 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the files in testdata")
 
-const file = "testdata/messages.json"
+const messagesFile = "testdata/messages.json"
 
-// Messages fails the test if the JSON of a message differs from the one in testdata/messages.json.
-// Fields without a value get one first, so that the text has the names and types of all fields.
+// Messages fails the test if the JSON encoding of a message differs from the one in testdata/messages.json. Zero
+// fields are filled in first, so that the file shows the name and type of every field.
 //
-// Other releases read these messages. Do not rename a field, and do not change its type. A new field
-// must be one that earlier releases can ignore. After adding it, run the test with -update.
+// Other releases read these messages, so never rename a field or change its type. A new field must be safe for
+// earlier releases to ignore. After adding one, run the test with -update.
 func Messages(t *testing.T, messages ...any) {
 	t.Helper()
-	all := map[string]any{}
+	byType := map[string]any{}
 	for _, m := range messages {
 		v := reflect.New(reflect.TypeOf(m)).Elem()
 		v.Set(reflect.ValueOf(m))
-		fill(v)
-		all[fmt.Sprintf("%T", m)] = v.Interface()
+		fillZeroFields(v)
+		byType[fmt.Sprintf("%T", m)] = v.Interface()
 	}
-	got, err := json.MarshalIndent(all, "", "  ")
+	got, err := json.MarshalIndent(byType, "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}
 	got = append(got, '\n')
 	if *update {
-		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		if err := os.MkdirAll(filepath.Dir(messagesFile), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(file, got, 0o644); err != nil {
+		if err := os.WriteFile(messagesFile, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want, err := os.ReadFile(file)
+	want, err := os.ReadFile(messagesFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("%s differs: other releases may misread this one; run this test with -update, and read the difference", file)
+		t.Errorf("%s differs: other releases may misread this one; run this test with -update, and read the difference", messagesFile)
 	}
 }
 
-// Lines fails the test if a line is not in a file below testdata. It returns all lines of that file. The test
-// must show that this release understands them.
+// Lines fails the test if any of lines is missing from the given file in testdata. It returns all lines of that file,
+// and the caller must verify that this release can read them.
 //
-// Until the first release, -update rewrites the file. Then the lines of each release stay, beside new ones.
-func Lines(t *testing.T, file string, lines []string) (all []string) {
+// Until the first release, -update rewrites the file. After that, the lines of every release must be kept when new
+// ones are added.
+func Lines(t *testing.T, file string, lines []string) (golden []string) {
 	t.Helper()
 	file = filepath.Join("testdata", file)
 	if *update {
@@ -70,20 +72,20 @@ func Lines(t *testing.T, file string, lines []string) (all []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all = strings.Split(strings.TrimSpace(string(text)), "\n")
+	golden = strings.Split(strings.TrimSpace(string(text)), "\n")
 	for _, line := range lines {
-		if !slices.Contains(all, line) {
+		if !slices.Contains(golden, line) {
 			t.Errorf("%s lacks this line: other releases may misread it\n%s", file, line)
 		}
 	}
-	return all
+	return golden
 }
 
-// fill sets each exported field below v that has no value.
-func fill(v reflect.Value) {
+// fillZeroFields recursively sets every exported zero field of v to a sample value.
+func fillZeroFields(v reflect.Value) {
 	if v.Kind() == reflect.Struct {
 		for i := range v.NumField() {
-			fill(v.Field(i))
+			fillZeroFields(v.Field(i))
 		}
 		return
 	}
@@ -93,18 +95,18 @@ func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem())
+		fillZeroFields(v.Elem())
 	case reflect.Slice:
-		if v.Type().Elem().Kind() == reflect.Uint8 { // a jsontext.Value too
+		if v.Type().Elem().Kind() == reflect.Uint8 { // includes jsontext.Value
 			v.SetBytes([]byte("1"))
 			return
 		}
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0))
+		fillZeroFields(v.Index(0))
 	case reflect.Map:
 		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
-		fill(key)
-		fill(value)
+		fillZeroFields(key)
+		fillZeroFields(value)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case reflect.String:

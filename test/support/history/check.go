@@ -50,20 +50,21 @@ func CheckHolderLimit(intervals []Interval) (found []Violation) {
 // even an empty one, that starts before the end of an interval of the same lock with a smaller token. Several
 // intervals may share a token only if they have the same holder, as when a client resumes its hold.
 func CheckExclusive(intervals []Interval) (found []Violation) {
-	all := sorted(intervals, func(a, b Interval) int {
+	ordered := sorted(intervals, func(a, b Interval) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Token, b.Token), a.Start.Compare(b.Start))
 	})
-	// Of the lock's intervals so far, latest ends last, and predecessor does among those with a smaller token.
+	// Among the lock's intervals so far, latest is the one that ends last, and predecessor is the one that ends last
+	// among those with a smaller token.
 	var latest, predecessor *Interval
-	for i := range all {
-		next := &all[i]
+	for i := range ordered {
+		next := &ordered[i]
 		switch {
-		case i == 0 || all[i-1].Name != next.Name:
+		case i == 0 || ordered[i-1].Name != next.Name:
 			latest, predecessor = next, nil
-		case all[i-1].Token != next.Token:
+		case ordered[i-1].Token != next.Token:
 			predecessor = latest
-		case all[i-1].Holder != next.Holder:
-			found = append(found, duplicateToken(all[i-1], *next))
+		case ordered[i-1].Holder != next.Holder:
+			found = append(found, duplicateToken(ordered[i-1], *next))
 		}
 		if predecessor != nil && next.Start.Before(predecessor.End) {
 			found = append(found, Violation{
@@ -104,10 +105,10 @@ func CheckTokenOrder(intervals []Interval) (found []Violation) {
 
 // CheckUniqueTokens reports each token that occurs in more than one interval, across all locks.
 func CheckUniqueTokens(intervals []Interval) (found []Violation) {
-	all := sorted(intervals, func(a, b Interval) int { return cmp.Compare(a.Token, b.Token) })
-	for i := 1; i < len(all); i++ {
-		if all[i-1].Token == all[i].Token {
-			found = append(found, duplicateToken(all[i-1], all[i]))
+	ordered := sorted(intervals, func(a, b Interval) int { return cmp.Compare(a.Token, b.Token) })
+	for i := 1; i < len(ordered); i++ {
+		if ordered[i-1].Token == ordered[i].Token {
+			found = append(found, duplicateToken(ordered[i-1], ordered[i]))
 		}
 	}
 	return found

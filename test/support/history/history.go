@@ -12,7 +12,7 @@ import (
 
 // Interval is a period during which a client relied on holding a lock. It includes Start and excludes End.
 type Interval struct {
-	Name   string // of the lock or election
+	Name   string // name of the lock or election
 	Holder string // identifies the client or its lease
 	Token  uint64 // the fencing token
 	Limit  int    // the number of concurrent holders that this holder allows; 0 is the same as 1

@@ -8,14 +8,14 @@ import (
 
 // state is the sequential model of one lock and its value.
 type state struct {
-	lease      string        // of the holder; empty if the lock is free
-	token      sequence      // of the current or most recent grant
+	lease      string        // the holder's lease; empty if the lock is free
+	token      sequence      // token of the current or most recent grant
 	forced     bool          // the grant was force-released, but the lock is not free yet
 	validUntil time.Duration // the lease cannot expire before this time
 	lastExpiry time.Duration // the earliest time at which the most recent expiry can have happened
 
 	data               string   // empty if there is no value
-	version            sequence // of the most recent write or deletion
+	version            sequence // version of the most recent write or deletion
 	deletedDuringGrant bool     // the value was deleted after the current grant began
 }
 

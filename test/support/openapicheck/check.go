@@ -24,22 +24,21 @@ import (
 var metaschema []byte
 
 const (
-	description = "mem:openapi"
-	described   = "mem:openapi-schema"
+	specURL       = "mem:openapi"
+	metaschemaURL = "mem:openapi-schema"
 )
 
-// Checker validates answers against one description. It is safe for concurrent use.
+// Checker validates responses against an OpenAPI spec. It is safe for concurrent use.
 type Checker struct {
 	root map[string]any
 
-	mu       sync.Mutex // of both below
+	mu       sync.Mutex // guards compiler and schemas
 	compiler *jsonschema.Compiler
-	schemas  map[string]*jsonschema.Schema // by their JSON pointers
+	schemas  map[string]*jsonschema.Schema // keyed by JSON pointer
 }
 
-// New reads a description. It returns an error unless that is a valid OpenAPI 3.1 document with a
-// schema named Problem. Clients must accept fields, values and events that the description does not
-// have. The Checker does not: see [closed].
+// New parses spec, which must be a valid OpenAPI 3.1 document with a schema named Problem. Whereas clients must
+// tolerate fields, values and events that the spec does not list, the Checker rejects them; see [makeStrict].
 func New(spec []byte) (*Checker, error) {
 	var raw any
 	if err := yaml.Unmarshal(spec, &raw); err != nil {
@@ -53,7 +52,7 @@ func New(spec []byte) (*Checker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("openapicheck: read: %w", err)
 	}
-	doc = closed(doc)
+	doc = makeStrict(doc)
 	meta, err := jsonschema.UnmarshalJSON(bytes.NewReader(metaschema))
 	if err != nil {
 		return nil, fmt.Errorf("openapicheck: read the schema of OpenAPI: %w", err)
@@ -61,10 +60,10 @@ func New(spec []byte) (*Checker, error) {
 	c := &Checker{compiler: jsonschema.NewCompiler(), schemas: map[string]*jsonschema.Schema{}}
 	c.compiler.DefaultDraft(jsonschema.Draft2020)
 	c.compiler.AssertFormat()
-	if err := errors.Join(c.compiler.AddResource(description, doc), c.compiler.AddResource(described, meta)); err != nil {
+	if err := errors.Join(c.compiler.AddResource(specURL, doc), c.compiler.AddResource(metaschemaURL, meta)); err != nil {
 		return nil, fmt.Errorf("openapicheck: %w", err)
 	}
-	valid, err := c.compiler.Compile(described)
+	valid, err := c.compiler.Compile(metaschemaURL)
 	if err != nil {
 		return nil, fmt.Errorf("openapicheck: compile the schema of OpenAPI: %w", err)
 	}
@@ -72,23 +71,23 @@ func New(spec []byte) (*Checker, error) {
 		return nil, fmt.Errorf("openapicheck: not a valid description: %w", err)
 	}
 	c.root = doc.(map[string]any)
-	if c.top("components", "schemas", "Problem").fields == nil {
+	if c.lookup("components", "schemas", "Problem").fields == nil {
 		return nil, errors.New("openapicheck: there is no schema Problem")
 	}
 	return c, nil
 }
 
-// closed returns a part of a description in its strict form. Objects have no other properties, lists of
-// values do not grow, and there are no events of later releases.
-func closed(part any) any {
+// makeStrict rewrites part of a spec in place so that objects allow no additional properties, extensible enums allow
+// only the listed values, and events from future releases are invalid.
+func makeStrict(part any) any {
 	switch part := part.(type) {
 	case []any:
 		for i := range part {
-			part[i] = closed(part[i])
+			part[i] = makeStrict(part[i])
 		}
 	case map[string]any:
 		for key := range part {
-			part[key] = closed(part[key])
+			part[key] = makeStrict(part[key])
 		}
 		if values, extensible := part["x-extensible-enum"]; extensible {
 			part["enum"] = values
@@ -96,58 +95,59 @@ func closed(part any) any {
 		if _, later := part["LaterEvent"]; later {
 			part["LaterEvent"] = false
 		}
-		_, said := part["additionalProperties"]
-		if part["type"] != nil && part["properties"] != nil && !said {
+		_, explicit := part["additionalProperties"]
+		if part["type"] != nil && part["properties"] != nil && !explicit {
 			part["additionalProperties"] = false
 		}
 	}
 	return part
 }
 
-// pointerEscapes are those of a key in a JSON pointer.
+// pointerEscapes escapes a key for use in a JSON pointer.
 var pointerEscapes = strings.NewReplacer("~", "~0", "/", "~1")
 
-// node is an object of the description, with the JSON pointer to it. The zero node stands for an
-// absent one.
-type node struct {
-	at     string
-	fields map[string]any
+// specNode is an object in the spec, together with its JSON pointer. If the object does not exist, fields is nil.
+type specNode struct {
+	pointer string
+	fields  map[string]any
 }
 
-func (c *Checker) top(keys ...string) node { return c.in(node{fields: c.root}, keys...) }
+func (c *Checker) lookup(keys ...string) specNode {
+	return c.lookupIn(specNode{fields: c.root}, keys...)
+}
 
-// in returns the object below n at keys. It follows references.
-func (c *Checker) in(n node, keys ...string) node {
+// lookupIn returns the object at the path keys below n, following references.
+func (c *Checker) lookupIn(n specNode, keys ...string) specNode {
 	for _, key := range keys {
 		fields, _ := n.fields[key].(map[string]any)
-		n = node{at: n.at + "/" + pointerEscapes.Replace(key), fields: fields}
+		n = specNode{pointer: n.pointer + "/" + pointerEscapes.Replace(key), fields: fields}
 		if ref, ok := n.fields["$ref"].(string); ok {
-			n = c.top(strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
+			n = c.lookup(strings.Split(strings.TrimPrefix(ref, "#/"), "/")...)
 		}
 	}
 	return n
 }
 
-// validate holds a JSON value against the schema at n.
-func (c *Checker) validate(n node, value any) error {
+// validate checks a JSON value against the schema at n.
+func (c *Checker) validate(n specNode, value any) error {
 	if n.fields == nil {
 		return errors.New("no schema is described")
 	}
 	c.mu.Lock()
-	schema := c.schemas[n.at]
+	schema := c.schemas[n.pointer]
 	if schema == nil {
 		var err error
-		if schema, err = c.compiler.Compile(description + "#" + n.at); err != nil {
+		if schema, err = c.compiler.Compile(specURL + "#" + n.pointer); err != nil {
 			c.mu.Unlock()
-			return fmt.Errorf("compile the schema %s: %w", n.at, err)
+			return fmt.Errorf("compile the schema %s: %w", n.pointer, err)
 		}
-		c.schemas[n.at] = schema
+		c.schemas[n.pointer] = schema
 	}
 	c.mu.Unlock()
 	return schema.Validate(value)
 }
 
-func (c *Checker) validateJSON(n node, text []byte) error {
+func (c *Checker) validateJSON(n specNode, text []byte) error {
 	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err != nil {
 		return fmt.Errorf("not JSON as described: %w: %s", err, text)
@@ -158,10 +158,10 @@ func (c *Checker) validateJSON(n node, text []byte) error {
 	return nil
 }
 
-// Validate fails t if the answer is not as described: its status, media type, headers and body. The
-// answer's body can be read again afterwards. An answer to a call that is not described must be a
-// problem document of status 404 or 405. Of a stream the beginning is checked, and nothing is read:
-// its frames are for CheckFrame.
+// Validate fails t if the status, media type, headers or body of the response do not match the spec. The body can be
+// read again afterward. The response to an unknown endpoint must be a problem document with status 401, 403, 404 or
+// 405. For a stream, only the status and headers are checked and the body is not read; use [Checker.CheckFrame] for
+// its frames.
 func (c *Checker) Validate(t testing.TB, req *http.Request, resp *http.Response) {
 	t.Helper()
 	if err := c.Check(req, resp); err != nil {
@@ -169,11 +169,11 @@ func (c *Checker) Validate(t testing.TB, req *http.Request, resp *http.Response)
 	}
 }
 
-// Check is Validate for callers without a test at hand.
+// Check is like [Checker.Validate], but returns an error instead of failing a test.
 func (c *Checker) Check(req *http.Request, resp *http.Response) error {
-	answer := c.answer(req, resp.StatusCode)
+	spec := c.responseSpec(req, resp.StatusCode)
 	if IsStream(resp) {
-		return c.checkHead(answer, resp)
+		return c.checkHeaders(spec, resp)
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
@@ -182,87 +182,87 @@ func (c *Checker) Check(req *http.Request, resp *http.Response) error {
 	resp.Body.Close()
 	resp.Body = io.NopCloser(bytes.NewReader(body))
 
-	refused := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMethodNotAllowed
+	unrouted := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMethodNotAllowed
 	switch {
-	// a%2Fb/c looks like a described path here, and not to the router
-	case c.operation(req).fields == nil, refused && answer.fields == nil:
-		return c.checkUndescribed(resp, body)
-	case answer.fields == nil:
+	// A path such as a%2Fb/c matches the spec here, but not in the router.
+	case c.operation(req).fields == nil, unrouted && spec.fields == nil:
+		return c.checkUnknownEndpoint(resp, body)
+	case spec.fields == nil:
 		return fmt.Errorf("status %d is not described: %s", resp.StatusCode, body)
 	case req.Method == http.MethodHead && len(body) > 0:
 		return errors.New("HEAD is answered with a body")
 	case req.Method == http.MethodHead:
 		return nil
 	}
-	if err := c.checkHead(answer, resp); err != nil {
+	if err := c.checkHeaders(spec, resp); err != nil {
 		return fmt.Errorf("status %d: %w\nbody: %s", resp.StatusCode, err, body)
 	}
 	if media := mediaType(resp); strings.HasSuffix(media, "json") {
-		return c.validateJSON(c.in(answer, "content", media, "schema"), body)
+		return c.validateJSON(c.lookupIn(spec, "content", media, "schema"), body)
 	}
 	return nil
 }
 
-// operation finds what is described for a request by the shape of its path. Names may be
-// ill-formed, so patterns are not looked at.
-func (c *Checker) operation(req *http.Request) node {
+// operation returns the operation whose method and path template match req. It ignores parameter patterns, because
+// tests may send malformed names.
+func (c *Checker) operation(req *http.Request) specNode {
 	method := strings.ToLower(req.Method)
 	if method == "head" {
 		method = "get"
 	}
-	paths, want := c.top("paths"), strings.Split(req.URL.EscapedPath(), "/")
-	if exact := c.in(paths, req.URL.Path); exact.fields != nil {
-		return c.in(exact, method)
+	paths, want := c.lookup("paths"), strings.Split(req.URL.EscapedPath(), "/")
+	if exact := c.lookupIn(paths, req.URL.Path); exact.fields != nil {
+		return c.lookupIn(exact, method)
 	}
 	for path := range paths.fields {
-		if matches(strings.Split(path, "/"), want) {
-			return c.in(paths, path, method)
+		if matchesTemplate(strings.Split(path, "/"), want) {
+			return c.lookupIn(paths, path, method)
 		}
 	}
-	return node{}
+	return specNode{}
 }
 
-// matches reports whether a path has the shape of a described one. {key} at its end takes the rest
-// of the path, slashes included.
-func matches(have, want []string) bool {
-	if last := len(have) - 1; have[last] == "{key}" && len(want) > last {
-		have, want = have[:last], want[:last]
+// matchesTemplate reports whether the segments of a path match those of a path template. A final {key} matches the
+// rest of the path, including slashes.
+func matchesTemplate(template, path []string) bool {
+	if last := len(template) - 1; template[last] == "{key}" && len(path) > last {
+		template, path = template[:last], path[:last]
 	}
-	if len(have) != len(want) {
+	if len(template) != len(path) {
 		return false
 	}
-	for i := range have {
-		if have[i] != want[i] && (!strings.HasPrefix(have[i], "{") || want[i] == "") {
+	for i := range template {
+		if template[i] != path[i] && (!strings.HasPrefix(template[i], "{") || path[i] == "") {
 			return false
 		}
 	}
 	return true
 }
 
-// answer returns what is described for a status of a request.
-func (c *Checker) answer(req *http.Request, status int) node {
-	return c.in(c.operation(req), "responses", fmt.Sprint(status))
+// responseSpec returns the spec of the response to req with the given status.
+func (c *Checker) responseSpec(req *http.Request, status int) specNode {
+	return c.lookupIn(c.operation(req), "responses", fmt.Sprint(status))
 }
 
-// checkHead checks the media type and the headers of an answer.
-func (c *Checker) checkHead(answer node, resp *http.Response) error {
-	if answer.fields == nil {
+// checkHeaders checks the media type and the headers of a response.
+func (c *Checker) checkHeaders(spec specNode, resp *http.Response) error {
+	if spec.fields == nil {
 		return fmt.Errorf("status %d is not described for this call", resp.StatusCode)
 	}
-	if media := mediaType(resp); c.in(answer, "content", media).fields == nil &&
-		(media != "" || len(c.in(answer, "content").fields) > 0) {
+	if media := mediaType(resp); c.lookupIn(spec, "content", media).fields == nil &&
+		(media != "" || len(c.lookupIn(spec, "content").fields) > 0) {
 		return fmt.Errorf("media type %q is not described", media)
 	}
-	headers := c.in(answer, "headers")
+	headers := c.lookupIn(spec, "headers")
 	for name := range headers.fields {
-		header, got := c.in(headers, name), resp.Header.Get(name)
+		header, got := c.lookupIn(headers, name), resp.Header.Get(name)
 		if got == "" {
 			if header.fields["required"] == true {
 				return fmt.Errorf("the header %s is missing", name)
 			}
 			continue
 		}
-		schema, value := c.in(header, "schema"), any(got)
+		schema, value := c.lookupIn(header, "schema"), any(got)
 		if schema.fields["type"] == "integer" {
 			value = json.Number(got)
 		}
@@ -273,7 +273,7 @@ func (c *Checker) checkHead(answer node, resp *http.Response) error {
 	return nil
 }
 
-func (c *Checker) checkUndescribed(resp *http.Response, body []byte) error {
+func (c *Checker) checkUnknownEndpoint(resp *http.Response, body []byte) error {
 	switch resp.StatusCode {
 	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusForbidden, http.StatusUnauthorized:
 	default:
@@ -288,11 +288,10 @@ func (c *Checker) checkUndescribed(resp *http.Response, body []byte) error {
 	if len(body) == 0 && resp.Request != nil && resp.Request.Method == http.MethodHead {
 		return nil
 	}
-	return c.validateJSON(c.top("components", "schemas", "Problem"), body)
+	return c.validateJSON(c.lookup("components", "schemas", "Problem"), body)
 }
 
-// IsStream reports whether an answer is a stream, by its media type: one JSON object a line, or
-// server-sent events.
+// IsStream reports whether the response has a streaming media type: newline-delimited JSON or server-sent events.
 func IsStream(resp *http.Response) bool {
 	media := mediaType(resp)
 	return media == "application/x-ndjson" || media == "text/event-stream"
@@ -306,10 +305,10 @@ func mediaType(resp *http.Response) string {
 	return media
 }
 
-// CheckFrame holds one frame of a stream against the description: frame is the JSON of a line, or
-// the data of a server-sent event.
+// CheckFrame validates one frame of a stream against the spec. A frame is a line of JSON or the data of a server-sent
+// event.
 func (c *Checker) CheckFrame(req *http.Request, resp *http.Response, frame []byte) error {
-	schema := c.in(c.answer(req, resp.StatusCode), "content", mediaType(resp), "schema")
+	schema := c.lookupIn(c.responseSpec(req, resp.StatusCode), "content", mediaType(resp), "schema")
 	if schema.fields == nil {
 		return fmt.Errorf("a stream of media type %q is not described for this call and status %d", mediaType(resp),
 			resp.StatusCode)

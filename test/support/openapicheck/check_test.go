@@ -34,7 +34,7 @@ components:
     Problem: {type: object, required: [code], properties: {code: {type: string}}}
 `
 
-func answer(status int, contentType, body string, headers ...string) *http.Response {
+func newResponse(status int, contentType, body string, headers ...string) *http.Response {
 	r := &http.Response{StatusCode: status, Header: http.Header{"Content-Type": {contentType}},
 		Body: io.NopCloser(strings.NewReader(body))}
 	for i := 0; i+1 < len(headers); i += 2 {
@@ -43,7 +43,7 @@ func answer(status int, contentType, body string, headers ...string) *http.Respo
 	return r
 }
 
-func TestAnswersThatDifferFromTheDescriptionAreFound(t *testing.T) {
+func TestCheck_DetectsSpecViolations(t *testing.T) {
 	const jsonType, problem = "application/json", "application/problem+json"
 	c, err := openapicheck.New([]byte(spec))
 	if err != nil {
@@ -54,29 +54,29 @@ func TestAnswersThatDifferFromTheDescriptionAreFound(t *testing.T) {
 		resp                 *http.Response
 		ok                   bool
 	}{
-		{"as described", "GET", "/things/a", answer(200, jsonType, `{"a":1}`, "X-Index", "5"), true},
-		{"described refusal of a bad name", "GET", "/things/A-1", answer(400, problem, `{"code":"x"}`), true},
-		{"known value", "GET", "/things/a", answer(200, jsonType, `{"a":1,"b":"x"}`, "X-Index", "5"), true},
-		{"unknown value", "GET", "/things/a", answer(200, jsonType, `{"a":1,"b":"y"}`, "X-Index", "5"), false},
-		{"unknown field", "GET", "/things/a", answer(200, jsonType, `{"a":1,"c":2}`, "X-Index", "5"), false},
-		{"missing field", "GET", "/things/a", answer(200, jsonType, `{}`, "X-Index", "5"), false},
-		{"wrong type", "GET", "/things/a", answer(200, jsonType, `{"a":"1"}`, "X-Index", "5"), false},
-		{"null", "GET", "/things/a", answer(200, jsonType, `{"a":null}`, "X-Index", "5"), false},
-		{"missing header", "GET", "/things/a", answer(200, jsonType, `{"a":1}`), false},
-		{"not JSON", "GET", "/things/a", answer(200, jsonType, `{"a":`, "X-Index", "5"), false},
-		{"status not described", "GET", "/things/a", answer(500, problem, `{"code":"x"}`), false},
-		{"other media type", "GET", "/things/a", answer(200, "text/html", `<p>`, "X-Index", "5"), false},
-		{"problem with an unknown field", "GET", "/things/a", answer(400, problem, `{"code":"x","extra":1}`), false},
-		{"text", "GET", "/text", answer(200, "text/plain; charset=utf-8", "x"), true},
-		{"text of another type", "GET", "/text", answer(200, "application/yaml", "x"), false},
-		{"HEAD", "HEAD", "/things/a", answer(200, jsonType, ""), true},
-		{"HEAD with a status not described", "HEAD", "/things/a", answer(500, jsonType, ""), false},
-		{"path not described", "GET", "/nothing", answer(404, problem, `{"code":"x"}`), true},
-		{"path not described and answered", "GET", "/nothing", answer(200, jsonType, `{"a":1}`), false},
-		{"method not described", "PUT", "/things/a", answer(405, problem, `{"code":"x"}`, "Allow", "GET"), true},
-		{"method not described, without Allow", "PUT", "/things/a", answer(405, problem, `{"code":"x"}`), false},
-		{"path not described, plain text", "GET", "/nothing", answer(404, "text/plain", "404"), false},
-		{"path not described, not a problem", "GET", "/nothing", answer(404, problem, `{"message":"x"}`), false},
+		{"as described", "GET", "/things/a", newResponse(200, jsonType, `{"a":1}`, "X-Index", "5"), true},
+		{"described refusal of a bad name", "GET", "/things/A-1", newResponse(400, problem, `{"code":"x"}`), true},
+		{"known value", "GET", "/things/a", newResponse(200, jsonType, `{"a":1,"b":"x"}`, "X-Index", "5"), true},
+		{"unknown value", "GET", "/things/a", newResponse(200, jsonType, `{"a":1,"b":"y"}`, "X-Index", "5"), false},
+		{"unknown field", "GET", "/things/a", newResponse(200, jsonType, `{"a":1,"c":2}`, "X-Index", "5"), false},
+		{"missing field", "GET", "/things/a", newResponse(200, jsonType, `{}`, "X-Index", "5"), false},
+		{"wrong type", "GET", "/things/a", newResponse(200, jsonType, `{"a":"1"}`, "X-Index", "5"), false},
+		{"null", "GET", "/things/a", newResponse(200, jsonType, `{"a":null}`, "X-Index", "5"), false},
+		{"missing header", "GET", "/things/a", newResponse(200, jsonType, `{"a":1}`), false},
+		{"not JSON", "GET", "/things/a", newResponse(200, jsonType, `{"a":`, "X-Index", "5"), false},
+		{"status not described", "GET", "/things/a", newResponse(500, problem, `{"code":"x"}`), false},
+		{"other media type", "GET", "/things/a", newResponse(200, "text/html", `<p>`, "X-Index", "5"), false},
+		{"problem with an unknown field", "GET", "/things/a", newResponse(400, problem, `{"code":"x","extra":1}`), false},
+		{"text", "GET", "/text", newResponse(200, "text/plain; charset=utf-8", "x"), true},
+		{"text of another type", "GET", "/text", newResponse(200, "application/yaml", "x"), false},
+		{"HEAD", "HEAD", "/things/a", newResponse(200, jsonType, ""), true},
+		{"HEAD with a status not described", "HEAD", "/things/a", newResponse(500, jsonType, ""), false},
+		{"path not described", "GET", "/nothing", newResponse(404, problem, `{"code":"x"}`), true},
+		{"path not described and answered", "GET", "/nothing", newResponse(200, jsonType, `{"a":1}`), false},
+		{"method not described", "PUT", "/things/a", newResponse(405, problem, `{"code":"x"}`, "Allow", "GET"), true},
+		{"method not described, without Allow", "PUT", "/things/a", newResponse(405, problem, `{"code":"x"}`), false},
+		{"path not described, plain text", "GET", "/nothing", newResponse(404, "text/plain", "404"), false},
+		{"path not described, not a problem", "GET", "/nothing", newResponse(404, problem, `{"message":"x"}`), false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			err := c.Check(httptest.NewRequest(tc.method, tc.target, nil), tc.resp)
@@ -90,7 +90,7 @@ func TestAnswersThatDifferFromTheDescriptionAreFound(t *testing.T) {
 	}
 }
 
-func TestDescriptionThatIsNotOneIsRefused(t *testing.T) {
+func TestNew_InvalidSpec_ReturnsError(t *testing.T) {
 	for _, bad := range []string{"", "a: b", "openapi: 3.1.0\ninfo: {title: t, version: '1'}\npaths: {}\n",
 		"openapi: 3.1.0\npaths: 5\ncomponents: {schemas: {Problem: {type: object}}}\n"} {
 		if _, err := openapicheck.New([]byte(bad)); err == nil {

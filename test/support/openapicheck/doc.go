@@ -1,3 +1,3 @@
-// Package openapicheck holds HTTP answers against an OpenAPI description, so that tests of any tier
-// can show that the description tells the truth. It is for tests alone.
+// Package openapicheck validates HTTP responses against an OpenAPI spec, so that tests at any level can verify that
+// the spec is accurate. It is only for use in tests.
 package openapicheck

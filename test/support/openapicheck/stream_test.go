@@ -31,8 +31,8 @@ components:
     Problem: {type: object, required: [code], properties: {code: {type: string}}}
 `
 
-// TestStreamIsCheckedWithoutBeingRead: a stream has no end that one could wait for.
-func TestStreamIsCheckedWithoutBeingRead(t *testing.T) {
+// A stream may never finish, so Check must not read its body.
+func TestCheck_Stream_DoesNotReadBody(t *testing.T) {
 	const lines = "application/x-ndjson"
 	c, err := openapicheck.New([]byte(streamSpec))
 	if err != nil {
@@ -48,28 +48,28 @@ func TestStreamIsCheckedWithoutBeingRead(t *testing.T) {
 		{"other media type", "/flow", "text/event-stream", []string{"X-Index", "5"}, false},
 		{"path not described", "/nothing", lines, []string{"X-Index", "5"}, false},
 	} {
-		resp := answer(200, lines, "", tc.headers...)
+		resp := newResponse(200, lines, "", tc.headers...)
 		resp.Header.Set("Content-Type", tc.media)
-		resp.Body = io.NopCloser(unread{t})
+		resp.Body = io.NopCloser(forbiddenReader{t})
 		if err := c.Check(httptest.NewRequest("GET", tc.path, nil), resp); (err == nil) != tc.ok {
 			t.Errorf("%s: as described: %v, want %v: %v", tc.name, err == nil, tc.ok, err)
 		}
 	}
 }
 
-type unread struct{ t *testing.T }
+type forbiddenReader struct{ t *testing.T }
 
-func (u unread) Read([]byte) (int, error) {
+func (u forbiddenReader) Read([]byte) (int, error) {
 	u.t.Error("the stream was read")
 	return 0, io.EOF
 }
 
-func TestFramesThatDifferFromTheDescriptionAreFound(t *testing.T) {
+func TestCheckFrame_DetectsSpecViolations(t *testing.T) {
 	c, err := openapicheck.New([]byte(streamSpec))
 	if err != nil {
 		t.Fatal(err)
 	}
-	req, resp := httptest.NewRequest("GET", "/flow", nil), answer(200, "application/x-ndjson; charset=utf-8", "",
+	req, resp := httptest.NewRequest("GET", "/flow", nil), newResponse(200, "application/x-ndjson; charset=utf-8", "",
 		"X-Index", "5")
 	for frame, ok := range map[string]bool{
 		`{"event":"a","n":5}`: true, `{"event":"b"}`: true,
@@ -81,8 +81,8 @@ func TestFramesThatDifferFromTheDescriptionAreFound(t *testing.T) {
 	}
 	for what, err := range map[string]error{
 		"path":       c.CheckFrame(httptest.NewRequest("GET", "/nothing", nil), resp, []byte(`{"event":"b"}`)),
-		"status":     c.CheckFrame(req, answer(201, "application/x-ndjson", ""), []byte(`{"event":"b"}`)),
-		"media type": c.CheckFrame(req, answer(200, "text/event-stream", ""), []byte(`{"event":"b"}`)),
+		"status":     c.CheckFrame(req, newResponse(201, "application/x-ndjson", ""), []byte(`{"event":"b"}`)),
+		"media type": c.CheckFrame(req, newResponse(200, "text/event-stream", ""), []byte(`{"event":"b"}`)),
 	} {
 		if err == nil || !strings.Contains(err.Error(), "described") {
 			t.Errorf("another %s: %v", what, err)

@@ -1,5 +1,5 @@
-// Package pipelinecall translates a call in a pipeline into the equivalent HTTP request. Fake sidecars use it
-// so that a test can make the same assertions whichever of the two protocols the client chose.
+// Package pipelinecall translates a pipelined request into the equivalent HTTP request. Fake sidecars use it so that
+// a test can make the same assertions whichever of the two protocols the client chose.
 //
 // It must not import package client, because that package's own tests use it.
 package pipelinecall
@@ -19,7 +19,7 @@ type Request struct {
 	Form, Query  url.Values
 }
 
-// ToRequest translates a hold, resume, renew or release call. For any other call, Method is empty.
+// ToRequest translates a hold, resume, renew or release request. For any other operation, Method is empty.
 func ToRequest(c *api.PipelineCall) Request {
 	r := Request{Path: "/v1/locks/" + c.Name, Form: url.Values{}, Query: url.Values{}}
 	if c.Kind == "election" {

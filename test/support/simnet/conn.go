@@ -8,108 +8,107 @@ import (
 	"time"
 )
 
-// Limits of one direction of a connection. A writer blocks once sendBuffer
-// chunks wait; large, so that a test's goroutine seldom blocks in Write with a
-// mutex held, which would stop fake time. TCP has far less on the way over a
-// slow link, and a sender that gives up there loses the rest.
+// These constants limit one direction of a connection. A writer blocks once sendBuffer chunks are queued. The buffer
+// is large so that a goroutine rarely blocks in Write while it holds a mutex, which would stop fake time. Slow links
+// get a smaller buffer, because TCP has far less data in flight on them, and a sender that gives up loses the rest.
 const (
 	chunkSize      = 32 << 10
 	sendBuffer     = 512 // chunks: 16 MiB at most
-	slowSendBuffer = 8   // likewise, where the link has a limit when the connection is made
+	slowSendBuffer = 8   // chunks, if the link is rate-limited when the connection is opened
 )
 
-// First and longest pause before bytes lost in a cut are sent again, as TCP's
+// These are the initial and maximum delays before data lost on a cut link is sent again. They model TCP's
 // retransmission timeout.
 const (
-	firstRTO = 200 * time.Millisecond
-	maxRTO   = 30 * time.Second
+	initialRTO = 200 * time.Millisecond
+	maxRTO     = 30 * time.Second
 )
 
-// keepAlive is how long the probes of TCP take to find that the other machine is gone, as package peer sets
-// them. TCP sends none while data waits for an answer.
-const keepAlive = 11 * time.Second
+// keepAliveTimeout is how long TCP keepalive, as configured by package peer, takes to detect that the remote host is
+// down. TCP sends no probes while data is unacknowledged.
+const keepAliveTimeout = 11 * time.Second
 
-// duplex is one connection: two pipes, one for each end, and between them two
-// couriers, one for each direction.
+// duplex is one connection. It consists of a pipe for each endpoint and goroutines that forward data between the
+// pipes in each direction.
 type duplex struct {
-	net              *Net
-	dialer, acceptor string
-	near, far        net.Conn    // the network's sides of the two pipes
-	silent           atomic.Bool // an end lost its power: nobody hears it close
-	unanswered       atomic.Bool // the other end has sent something since
-	done             chan struct{}
-	once             sync.Once
+	net                      *Net
+	dialer, acceptor         string
+	dialerPipe, acceptorPipe net.Conn    // the network's sides of the two pipes
+	crashed                  atomic.Bool // one endpoint lost power, so its close is not delivered
+	unacked                  atomic.Bool // the other endpoint has sent data since the crash
+	done                     chan struct{}
+	once                     sync.Once
 }
 
 type chunk struct {
-	data []byte // nil: the sender has closed
-	due  time.Time
+	data      []byte // nil if the sender has closed
+	deliverAt time.Time
 }
 
-// buffers has buffers for reading. Nodes open many connections that carry only a few bytes.
-var buffers = sync.Pool{New: func() any { return new([chunkSize]byte) }}
+// readBufferPool recycles read buffers, because nodes open many connections that carry only a few bytes.
+var readBufferPool = sync.Pool{New: func() any { return new([chunkSize]byte) }}
 
-// end is what an application holds.
-type end struct {
+// endpoint is the application's side of a connection.
+type endpoint struct {
 	net.Conn
 	local, remote simAddr
 }
 
-func (e *end) LocalAddr() net.Addr  { return e.local }
-func (e *end) RemoteAddr() net.Addr { return e.remote }
+func (e *endpoint) LocalAddr() net.Addr  { return e.local }
+func (e *endpoint) RemoteAddr() net.Addr { return e.remote }
 
 func newDuplex(n *Net, dialer, acceptor, addr string) (*duplex, net.Conn, net.Conn) {
 	nearApp, near := net.Pipe()
 	farApp, far := net.Pipe()
-	d := &duplex{net: n, dialer: dialer, acceptor: acceptor, near: near, far: far, done: make(chan struct{})}
+	d := &duplex{net: n, dialer: dialer, acceptor: acceptor, dialerPipe: near, acceptorPipe: far, done: make(chan struct{})}
 	n.mu.Lock()
 	n.conns[d] = struct{}{}
 	n.mu.Unlock()
-	d.carry(dialer, acceptor, near, far)
-	d.carry(acceptor, dialer, far, near)
+	d.startForwarding(dialer, acceptor, near, far)
+	d.startForwarding(acceptor, dialer, far, near)
 	local := simAddr(dialer + ":0")
-	return d, &end{nearApp, local, simAddr(addr)}, &end{farApp, simAddr(addr), local}
+	return d, &endpoint{nearApp, local, simAddr(addr)}, &endpoint{farApp, simAddr(addr), local}
 }
 
-// carry starts the two goroutines of one direction. One reads from the sender, and the other writes
-// to the receiver.
-func (d *duplex) carry(from, to string, src, dst net.Conn) {
+// startForwarding starts the two goroutines for one direction. One reads from the sender, and the other writes to the
+// receiver.
+func (d *duplex) startForwarding(from, to string, src, dst net.Conn) {
 	size := sendBuffer
-	if d.net.limited(from, to) {
+	if d.net.isRateLimited(from, to) {
 		size = slowSendBuffer
 	}
 	queue := make(chan *chunk, size)
 	go func() {
-		buf := buffers.Get().(*[chunkSize]byte)
-		defer buffers.Put(buf)
+		buf := readBufferPool.Get().(*[chunkSize]byte)
+		defer readBufferPool.Put(buf)
 		for {
 			n, err := src.Read(buf[:])
 			if n > 0 {
-				d.unanswered.Store(d.silent.Load())
-				d.put(queue, &chunk{bytes.Clone(buf[:n]), d.due(from, to)})
+				d.unacked.Store(d.crashed.Load())
+				d.enqueue(queue, &chunk{bytes.Clone(buf[:n]), d.deliveryTime(from, to)})
 			}
 			if err != nil {
-				d.put(queue, &chunk{nil, d.due(from, to)})
+				d.enqueue(queue, &chunk{nil, d.deliveryTime(from, to)})
 				return
 			}
 		}
 	}()
-	go d.bring(from, to, queue, dst)
+	go d.deliverLoop(from, to, queue, dst)
 }
 
-func (d *duplex) due(from, to string) time.Time {
-	_, delay := d.net.passes(from, to)
+func (d *duplex) deliveryTime(from, to string) time.Time {
+	_, delay := d.net.canDeliver(from, to)
 	return time.Now().Add(delay)
 }
 
-func (d *duplex) put(queue chan<- *chunk, c *chunk) {
+func (d *duplex) enqueue(queue chan<- *chunk, c *chunk) {
 	select {
 	case queue <- c:
 	case <-d.done:
 	}
 }
 
-func (d *duplex) bring(from, to string, queue <-chan *chunk, dst net.Conn) {
+func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn) {
 	for {
 		var c *chunk
 		select {
@@ -117,16 +116,16 @@ func (d *duplex) bring(from, to string, queue <-chan *chunk, dst net.Conn) {
 		case <-d.done:
 			return
 		}
-		if !d.pause(time.Until(c.due)) {
+		if !d.wait(time.Until(c.deliverAt)) {
 			return
 		}
-		if !d.waitLink(from, to, len(c.data)) || !d.pause(d.net.send(from, to, len(c.data))) {
+		if !d.waitLink(from, to, len(c.data)) || !d.wait(d.net.reserveBandwidth(from, to, len(c.data))) {
 			return
 		}
 		if c.data == nil {
-			// The end of this direction. The pipes cannot be closed one way,
-			// and nothing of ours closes one way.
-			if !d.silent.Load() {
+			// The sender has closed. Pipes do not support half-close, and sidelock does not use it, so close both
+			// directions.
+			if !d.crashed.Load() {
 				d.reset()
 			}
 			return
@@ -138,8 +137,8 @@ func (d *duplex) bring(from, to string, queue <-chan *chunk, dst net.Conn) {
 			return
 		}
 		if _, err := dst.Write(c.data); err != nil {
-			// The receiver has closed, or forgot the connection with its
-			// power. The sender hears so when the way back is open.
+			// The receiver has closed, or lost the connection in a crash. The sender gets a reset as soon as the
+			// reverse link works.
 			if d.waitLink(to, from, 0) {
 				d.reset()
 			}
@@ -148,21 +147,21 @@ func (d *duplex) bring(from, to string, queue <-chan *chunk, dst net.Conn) {
 	}
 }
 
-// waitLink tries until the link carries so many bytes at once, ever more rarely;
-// false if the connection ended meanwhile.
+// waitLink retries with exponential backoff until the link can carry a write of the given size. It returns false if
+// the connection is closed first.
 func (d *duplex) waitLink(from, to string, size int) bool {
-	for rto := firstRTO; ; rto = min(2*rto, maxRTO) {
-		if ok, _ := d.net.passes(from, to); ok && d.net.fits(from, to, size) {
+	for rto := initialRTO; ; rto = min(2*rto, maxRTO) {
+		if ok, _ := d.net.canDeliver(from, to); ok && d.net.fitsMTU(from, to, size) {
 			return true
 		}
-		if !d.pause(rto) {
+		if !d.wait(rto) {
 			return false
 		}
 	}
 }
 
-// pause waits; false if the connection ended meanwhile.
-func (d *duplex) pause(t time.Duration) bool {
+// wait sleeps for t. It returns false if the connection is closed first.
+func (d *duplex) wait(t time.Duration) bool {
 	if t <= 0 {
 		return true
 	}
@@ -176,28 +175,29 @@ func (d *duplex) pause(t time.Duration) bool {
 	}
 }
 
-// reset ends the connection for both ends at once.
+// reset immediately closes both endpoints of the connection.
 func (d *duplex) reset() {
 	d.once.Do(func() {
 		d.net.mu.Lock()
 		delete(d.net.conns, d)
 		d.net.mu.Unlock()
 		close(d.done)
-		d.near.Close()
-		d.far.Close()
+		d.dialerPipe.Close()
+		d.acceptorPipe.Close()
 	})
 }
 
-// vanish closes the host's own end. The other end hears of it after keepAlive, if it sends nothing.
-func (d *duplex) vanish(host string) {
-	d.silent.Store(true)
+// crashEndpoint closes the host's endpoint without notifying the other one. If the other endpoint sends nothing, it
+// detects the crash after keepAliveTimeout.
+func (d *duplex) crashEndpoint(host string) {
+	d.crashed.Store(true)
 	if d.dialer == host {
-		d.near.Close()
+		d.dialerPipe.Close()
 	} else {
-		d.far.Close()
+		d.acceptorPipe.Close()
 	}
-	time.AfterFunc(keepAlive, func() {
-		if !d.unanswered.Load() {
+	time.AfterFunc(keepAliveTimeout, func() {
+		if !d.unacked.Load() {
 			d.reset()
 		}
 	})

@@ -1,14 +1,13 @@
-// Package simnet is a network in memory, for tests in fake time.
+// Package simnet provides an in-memory network with fault injection, for tests that run in fake time.
 //
-// A Net joins named hosts. Each host has a view of it, Net.Host("n1"), with
-// Listen and Dial as the peer port wants them. Connections behave like TCP as
-// far as faults are concerned: bytes sent into a cut link are not lost but sent
-// again, ever more rarely, a closing is heard only over a link that works, a
-// dial into a cut hangs until its context ends, and a host that lost its power
-// says nothing at all. Faults belong to directed links, so that a link can be
-// cut one way.
+// A [Net] connects named hosts. [Net.Host] returns one host's view of it, with the Listen and Dial methods that the
+// peer port needs. Faults apply to directed links, so partitions can be asymmetric. Connections react to faults as
+// TCP does:
+//   - Data sent over a cut link is retransmitted with exponential backoff.
+//   - A close is delivered only over a working link.
+//   - A dial over a cut link hangs until its context is done.
+//   - A host that has lost power sends nothing, not even a reset.
 //
-// Everything blocks on channels, timers and net.Pipe alone, which is what a
-// testing/synctest bubble needs; there is no socket. Make the Net inside the
-// bubble and Close it there.
+// The package uses no sockets and blocks only on channels, timers and net.Pipe, as a testing/synctest bubble
+// requires. Create and close the Net inside the bubble.
 package simnet

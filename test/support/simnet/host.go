@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// firstSYN is how long a dial waits before it knocks again; it doubles, as in
-// Linux. So a dial begun in a cut may outlive the cut.
-const firstSYN = time.Second
+// initialSYNBackoff is how long a dial waits before its first retry. The backoff doubles, as in Linux, so a dial that
+// starts during a partition may remain blocked after the partition heals.
+const initialSYNBackoff = time.Second
 
 // Host is one host's view of the network.
 type Host struct {
@@ -19,14 +19,14 @@ type Host struct {
 	name string
 }
 
-// Name is the host's name, which is also the host part of its addresses.
+// Name returns the host's name, which is also the host part of its addresses.
 func (h *Host) Name() string { return h.name }
 
-// Listen listens at ":port" or "name:port"; port 0 picks a free one.
+// Listen listens on ":port" or "name:port". Port 0 selects a free port.
 func (h *Host) Listen(addr string) (net.Listener, error) { return h.net.listen(h.name, addr) }
 
-// Dial connects to "host:port". It is refused at once if nobody listens there,
-// and hangs until ctx ends while the link is cut either way or the host down.
+// Dial connects to "host:port". The connection is refused immediately if there is no listener. While the link is cut
+// in either direction or the host is down, Dial keeps retrying until ctx is done.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	target, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -35,10 +35,10 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	h.net.mu.Lock()
 	h.net.dials++
 	h.net.mu.Unlock()
-	for wait := firstSYN; ; wait *= 2 {
-		there, d1 := h.net.passes(h.name, target)
-		back, d2 := h.net.passes(target, h.name)
-		if there && back {
+	for wait := initialSYNBackoff; ; wait *= 2 {
+		forwardOK, d1 := h.net.canDeliver(h.name, target)
+		reverseOK, d2 := h.net.canDeliver(target, h.name)
+		if forwardOK && reverseOK {
 			if err := sleep(ctx, d1+d2); err != nil {
 				return nil, dialError(h.name, addr, err)
 			}
@@ -54,7 +54,7 @@ func (h *Host) connect(ctx context.Context, target, addr string) (net.Conn, erro
 	h.net.mu.Lock()
 	l := h.net.listeners[addr]
 	h.net.mu.Unlock()
-	if l == nil || h.net.refuses(h.name, target) {
+	if l == nil || h.net.refusesDial(h.name, target) {
 		return nil, dialError(h.name, addr, syscall.ECONNREFUSED)
 	}
 	d, near, far := newDuplex(h.net, h.name, target, addr)

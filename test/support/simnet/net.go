@@ -11,7 +11,7 @@ import (
 // Net is a network of named hosts. All methods may be called at any time from
 // any goroutine.
 type Net struct {
-	mu        sync.Mutex // held for moments only, never while waiting
+	mu        sync.Mutex // never held while blocking
 	links     map[link]*linkState
 	listeners map[string]*listener // by "host:port"
 	down      map[string]bool
@@ -22,16 +22,16 @@ type Net struct {
 	dials     int
 }
 
-// link is one direction between two hosts.
+// link is a directed link between two hosts.
 type link struct{ from, to string }
 
 type linkState struct {
-	cut   bool
-	shut  bool // dials are refused
-	delay time.Duration
-	most  int       // bytes that pass at once; 0: no limit
-	rate  int       // bytes per second; 0: no limit
-	free  time.Time // when what was sent so far has left, if there is a limit
+	cut         bool
+	refuseDials bool // new connections are refused
+	delay       time.Duration
+	mtu         int       // largest write that is delivered, in bytes; 0 means no limit
+	rate        int       // bytes per second; 0 means no limit
+	busyUntil   time.Time // when the data sent so far will have been transmitted, if rate is set
 }
 
 // firstEphemeralPort is given to the first listener that asks for port 0.
@@ -49,18 +49,17 @@ func New() *Net {
 	}
 }
 
-// Host returns the view that the host of this name has of the network. Hosts
-// need not be declared.
+// Host returns the named host's view of the network. Hosts do not need to be declared.
 func (n *Net) Host(name string) *Host { return &Host{net: n, name: name} }
 
-// Cut stops everything that goes from one host to another, one way.
-func (n *Net) Cut(from, to string) { n.change(from, to, func(l *linkState) { l.cut = true }) }
+// Cut blocks all traffic from one host to another. The reverse direction is unaffected.
+func (n *Net) Cut(from, to string) { n.updateLink(from, to, func(l *linkState) { l.cut = true }) }
 
-// Heal undoes Cut, one way. What was sent meanwhile arrives when its sender
-// next tries, as with TCP.
-func (n *Net) Heal(from, to string) { n.change(from, to, func(l *linkState) { l.cut = false }) }
+// Heal undoes Cut for one direction. As with TCP, data sent in the meantime arrives with the sender's next
+// retransmission.
+func (n *Net) Heal(from, to string) { n.updateLink(from, to, func(l *linkState) { l.cut = false }) }
 
-// Partition cuts both ways between a and each of the others.
+// Partition cuts both directions between a and each of the others.
 func (n *Net) Partition(a string, others ...string) {
 	for _, b := range others {
 		n.Cut(a, b)
@@ -68,88 +67,90 @@ func (n *Net) Partition(a string, others ...string) {
 	}
 }
 
-// Refuse makes dials from one host to another fail at once, as a firewall that rejects. Open
-// connections stay.
-func (n *Net) Refuse(from, to string) { n.change(from, to, func(l *linkState) { l.shut = true }) }
-
-// Narrow makes one direction lose everything that is written in more than most bytes at once, as a
-// tunnel with a small MTU behind a firewall that drops ICMP. What follows on the same connection waits.
-func (n *Net) Narrow(from, to string, most int) {
-	n.change(from, to, func(l *linkState) { l.most = most })
+// Refuse makes dials from one host to another fail immediately, like a firewall that rejects connections. Established
+// connections are unaffected.
+func (n *Net) Refuse(from, to string) {
+	n.updateLink(from, to, func(l *linkState) { l.refuseDials = true })
 }
 
-func (n *Net) fits(from, to string, size int) bool {
+// LimitMTU makes one direction drop every write larger than mtu bytes. It simulates an MTU black hole, such as a
+// tunnel behind a firewall that drops ICMP. Later data on the same connection is blocked behind the dropped write.
+func (n *Net) LimitMTU(from, to string, mtu int) {
+	n.updateLink(from, to, func(l *linkState) { l.mtu = mtu })
+}
+
+func (n *Net) fitsMTU(from, to string, size int) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[link{from, to}]
-	return l == nil || l.most == 0 || size <= l.most
+	return l == nil || l.mtu == 0 || size <= l.mtu
 }
 
-// HealAll heals every link that is cut or narrow, or refuses. Delays stay.
+// HealAll undoes Cut, Refuse and LimitMTU on every link. Delays and bandwidth limits remain.
 func (n *Net) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range n.links {
-		l.cut, l.shut, l.most = false, false, 0
+		l.cut, l.refuseDials, l.mtu = false, false, 0
 	}
 }
 
-// Delay makes everything sent from now on over one direction arrive d later.
+// Delay sets the latency of one direction to d. It applies to data sent from now on.
 func (n *Net) Delay(from, to string, d time.Duration) {
-	n.change(from, to, func(l *linkState) { l.delay = d })
+	n.updateLink(from, to, func(l *linkState) { l.delay = d })
 }
 
-// Limit bounds what one direction carries, in bytes per second. The connections
-// share it fairly: each has one chunk on the way at most.
-func (n *Net) Limit(from, to string, rate int) {
-	n.change(from, to, func(l *linkState) { l.rate = rate })
+// LimitBandwidth limits one direction to rate bytes per second. Connections share the bandwidth fairly, because each
+// transmits at most one chunk at a time.
+func (n *Net) LimitBandwidth(from, to string, rate int) {
+	n.updateLink(from, to, func(l *linkState) { l.rate = rate })
 }
 
-func (n *Net) limited(from, to string) bool {
+func (n *Net) isRateLimited(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[link{from, to}]
 	return l != nil && l.rate > 0
 }
 
-// send puts size bytes on a link and returns how long it is busy with them and
-// with what was sent before.
-func (n *Net) send(from, to string, size int) time.Duration {
+// reserveBandwidth queues size bytes on a link and returns how long it takes to transmit them and all data queued
+// earlier.
+func (n *Net) reserveBandwidth(from, to string, size int) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[link{from, to}]
 	if l == nil || l.rate == 0 {
 		return 0
 	}
-	if now := time.Now(); l.free.Before(now) {
-		l.free = now
+	if now := time.Now(); l.busyUntil.Before(now) {
+		l.busyUntil = now
 	}
-	l.free = l.free.Add(time.Duration(size) * time.Second / time.Duration(l.rate))
-	return time.Until(l.free)
+	l.busyUntil = l.busyUntil.Add(time.Duration(size) * time.Second / time.Duration(l.rate))
+	return time.Until(l.busyUntil)
 }
 
-// Drop breaks every connection between two hosts; both ends notice at once.
-func (n *Net) Drop(a, b string) {
-	for _, d := range n.pick(func(d *duplex) bool {
+// ResetConns resets every connection between two hosts. Both endpoints notice immediately.
+func (n *Net) ResetConns(a, b string) {
+	for _, d := range n.filterConns(func(d *duplex) bool {
 		return d.dialer == a && d.acceptor == b || d.dialer == b && d.acceptor == a
 	}) {
 		d.reset()
 	}
 }
 
-// Crash takes the host's power away: its own ends are closed, its listeners
-// gone, and nobody else is told; idle connections to it end after keepAlive. Until Restart, dialing it
-// hangs and what is sent to it vanishes.
+// Crash simulates a power loss. It closes the host's endpoints and listeners without notifying its peers, whose idle
+// connections fail after keepAliveTimeout. Until Restart, dials to the host hang and data sent to it is not
+// delivered.
 func (n *Net) Crash(host string) {
-	n.end(n.down, host, func(d *duplex) { d.vanish(host) })
+	n.stopHost(n.down, host, func(d *duplex) { d.crashEndpoint(host) })
 }
 
-// Kill ends the host's process: its listeners are gone, and its peers notice at once that its
-// connections are closed. Until Restart, dials to it are refused, and it reaches nobody.
-func (n *Net) Kill(host string) { n.end(n.killed, host, (*duplex).reset) }
+// Kill simulates the death of the host's process. It closes the host's listeners and connections, and its peers
+// notice immediately. Until Restart, dials to and from the host are refused.
+func (n *Net) Kill(host string) { n.stopHost(n.killed, host, (*duplex).reset) }
 
-// end adds a host to a set, closes its listeners, and calls f with its connections.
-func (n *Net) end(set map[string]bool, host string, f func(*duplex)) {
+// stopHost adds a host to set, closes its listeners, and calls f for each of its connections.
+func (n *Net) stopHost(set map[string]bool, host string, f func(*duplex)) {
 	n.mu.Lock()
 	set[host] = true
 	var ls []*listener
@@ -162,13 +163,13 @@ func (n *Net) end(set map[string]bool, host string, f func(*duplex)) {
 	for _, l := range ls {
 		l.Close()
 	}
-	for _, d := range n.pick(func(d *duplex) bool { return d.dialer == host || d.acceptor == host }) {
+	for _, d := range n.filterConns(func(d *duplex) bool { return d.dialer == host || d.acceptor == host }) {
 		f(d)
 	}
 }
 
-// Restart undoes Crash and Kill. The host remembers no connection: whoever goes on using one from
-// before is told so (reset).
+// Restart undoes Crash and Kill. The host has no record of its earlier connections, so a peer that uses one gets a
+// reset.
 func (n *Net) Restart(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -176,21 +177,21 @@ func (n *Net) Restart(host string) {
 	delete(n.killed, host)
 }
 
-// Dials is how many dials were begun since the start.
+// Dials returns the total number of dials started.
 func (n *Net) Dials() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.dials
 }
 
-// Conns is how many connections are open, half-open ones included.
+// Conns returns the number of open connections, including half-open ones.
 func (n *Net) Conns() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.conns)
 }
 
-// Close breaks every connection and closes every listener.
+// Close resets every connection and closes every listener.
 func (n *Net) Close() {
 	n.mu.Lock()
 	n.closed = true
@@ -202,12 +203,12 @@ func (n *Net) Close() {
 	for _, l := range ls {
 		l.Close()
 	}
-	for _, d := range n.pick(func(*duplex) bool { return true }) {
+	for _, d := range n.filterConns(func(*duplex) bool { return true }) {
 		d.reset()
 	}
 }
 
-func (n *Net) change(from, to string, f func(*linkState)) {
+func (n *Net) updateLink(from, to string, f func(*linkState)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[link{from, to}]
@@ -218,8 +219,8 @@ func (n *Net) change(from, to string, f func(*linkState)) {
 	f(l)
 }
 
-// passes reports whether something sent now would arrive, and how late.
-func (n *Net) passes(from, to string) (bool, time.Duration) {
+// canDeliver reports whether data sent now would arrive, and with what latency.
+func (n *Net) canDeliver(from, to string) (bool, time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.down[from] || n.down[to] {
@@ -237,20 +238,20 @@ func (n *Net) isKilled(host string) bool {
 	return n.killed[host]
 }
 
-// refuses reports whether a dial from one host to another is refused.
-func (n *Net) refuses(from, to string) bool {
+// refusesDial reports whether a dial from one host to another is refused.
+func (n *Net) refusesDial(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[link{from, to}]
-	return n.killed[from] || l != nil && l.shut
+	return n.killed[from] || l != nil && l.refuseDials
 }
 
-func (n *Net) pick(which func(*duplex) bool) []*duplex {
+func (n *Net) filterConns(match func(*duplex) bool) []*duplex {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var out []*duplex
 	for d := range n.conns {
-		if which(d) {
+		if match(d) {
 			out = append(out, d)
 		}
 	}

@@ -11,21 +11,21 @@ import (
 	"time"
 )
 
-// pair gives a connection between hosts a and b.
-func pair(t *testing.T, n *Net) (net.Conn, net.Conn) {
+// connPair returns both endpoints of a connection between hosts a and b.
+func connPair(t *testing.T, n *Net) (net.Conn, net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(":0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	near, err := dialAccepting(t, n, l)
+	near, err := dialAndAccept(t, n, l)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return near[0], near[1]
 }
 
-func dialAccepting(t *testing.T, n *Net, l net.Listener) ([2]net.Conn, error) {
+func dialAndAccept(t *testing.T, n *Net, l net.Listener) ([2]net.Conn, error) {
 	t.Helper()
 	accepted := make(chan net.Conn, 1)
 	go func() {
@@ -40,7 +40,7 @@ func dialAccepting(t *testing.T, n *Net, l net.Listener) ([2]net.Conn, error) {
 	return [2]net.Conn{c, <-accepted}, nil
 }
 
-func bubble(t *testing.T, f func(*testing.T, *Net)) {
+func runWithNet(t *testing.T, f func(*testing.T, *Net)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New()
 		defer n.Close()
@@ -56,9 +56,9 @@ func mustRead(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-func TestBytesAndClosingArriveInOrder(t *testing.T) {
-	bubble(t, func(t *testing.T, n *Net) {
-		a, b := pair(t, n)
+func TestConn_DataAndClose_ArriveInOrder(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
 		for _, s := range []string{"one", "two"} {
 			if _, err := a.Write([]byte(s)); err != nil {
 				t.Fatal(err)
@@ -72,9 +72,9 @@ func TestBytesAndClosingArriveInOrder(t *testing.T) {
 	})
 }
 
-func TestDelayedBytesArriveThatMuchLater(t *testing.T) {
-	bubble(t, func(t *testing.T, n *Net) {
-		a, b := pair(t, n)
+func TestDelay_AddsLatencyInOneDirection(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
 		n.Delay("a", "b", 70*time.Millisecond)
 		start := time.Now()
 		a.Write([]byte("x"))
@@ -90,9 +90,9 @@ func TestDelayedBytesArriveThatMuchLater(t *testing.T) {
 	})
 }
 
-func TestCutLinkHoldsBytesAndClosingOneWay(t *testing.T) {
-	bubble(t, func(t *testing.T, n *Net) {
-		a, b := pair(t, n)
+func TestCut_BlocksDataAndCloseUntilHealed(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
 		n.Cut("a", "b")
 		a.Write([]byte("late"))
 		a.Close()
@@ -106,8 +106,8 @@ func TestCutLinkHoldsBytesAndClosingOneWay(t *testing.T) {
 	})
 }
 
-func TestDialIsRefusedOrHangsAsTheFaultSays(t *testing.T) {
-	bubble(t, func(t *testing.T, n *Net) {
+func TestDial_RefusedWithoutListener_HangsOnCutLink(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
 		start := time.Now()
 		if _, err := n.Host("a").Dial(t.Context(), "b:1"); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Fatalf("nobody listens: %v", err)
@@ -124,20 +124,20 @@ func TestDialIsRefusedOrHangsAsTheFaultSays(t *testing.T) {
 			t.Fatalf("dial over a cut way back: %v", err)
 		}
 		n.Heal("b", "a")
-		if _, err := dialAccepting(t, n, l); err != nil {
+		if _, err := dialAndAccept(t, n, l); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-func TestCrashLeavesHalfOpenConnectionThatRestartResets(t *testing.T) {
-	bubble(t, func(t *testing.T, n *Net) {
-		a, b := pair(t, n)
+func TestCrash_HalfOpenConnection_IsResetAfterRestart(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
 		n.Crash("b")
 		if _, err := b.Read(make([]byte, 1)); err == nil {
 			t.Fatal("the crashed end still reads")
 		}
-		a.SetReadDeadline(time.Now().Add(keepAlive / 2))
+		a.SetReadDeadline(time.Now().Add(keepAliveTimeout / 2))
 		if _, err := a.Read(make([]byte, 1)); err == nil || !err.(net.Error).Timeout() {
 			t.Fatalf("the other end was told of the crash: %v", err)
 		}
@@ -153,19 +153,19 @@ func TestCrashLeavesHalfOpenConnectionThatRestartResets(t *testing.T) {
 	})
 }
 
-func TestCrash_IdleConnection_EndsAfterKeepAlive(t *testing.T) {
+func TestCrash_IdleConnection_ClosesAfterKeepAlive(t *testing.T) {
 	for name, sends := range map[string]bool{"idle": false, "with data on the way": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, n *Net) {
-				near, _ := pair(t, n)
+			runWithNet(t, func(t *testing.T, n *Net) {
+				near, _ := connPair(t, n)
 				n.Crash("b")
 				if sends {
 					near.Write([]byte("x"))
 				}
-				began := time.Now()
-				near.SetReadDeadline(began.Add(time.Hour))
+				start := time.Now()
+				near.SetReadDeadline(start.Add(time.Hour))
 				near.Read(make([]byte, 1))
-				if took := time.Since(began); !sends && took != keepAlive || sends && took != time.Hour {
+				if took := time.Since(start); !sends && took != keepAliveTimeout || sends && took != time.Hour {
 					t.Errorf("the connection ended after %v", took)
 				}
 			})
@@ -173,10 +173,10 @@ func TestCrash_IdleConnection_EndsAfterKeepAlive(t *testing.T) {
 	}
 }
 
-func TestDropBreaksBothEnds(t *testing.T) {
-	bubble(t, func(t *testing.T, n *Net) {
-		a, b := pair(t, n)
-		n.Drop("b", "a")
+func TestResetConns_ClosesBothEndpoints(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
+		n.ResetConns("b", "a")
 		for _, c := range []net.Conn{a, b} {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 				t.Fatalf("read: %v", err)
@@ -188,9 +188,9 @@ func TestDropBreaksBothEnds(t *testing.T) {
 // Kill resets the host's connections one by one. A peer that notices the first reset must not get a
 // response over a connection that has yet to be reset.
 func TestKill_OtherConnectionsDeliverNothingMeanwhile(t *testing.T) {
-	bubble(t, func(t *testing.T, n *Net) {
-		a, b := pair(t, n)
-		n.end(n.killed, "b", func(*duplex) {}) // Kill, before it reaches this connection
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
+		n.stopHost(n.killed, "b", func(*duplex) {}) // Kill, before it reaches this connection
 		go b.Write([]byte("x"))
 		if _, err := a.Read(make([]byte, 1)); err == nil {
 			t.Error("received data from a killed host")

@@ -1,5 +1,4 @@
-// Package testca makes certificates for tests: an authority that lives as long as its test, and
-// what it signs.
+// Package testca provides a temporary certificate authority that issues certificates for tests.
 package testca
 
 import (
@@ -15,18 +14,18 @@ import (
 	"time"
 )
 
-// CA is an authority.
+// CA is a certificate authority.
 type CA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// New makes an authority, valid for a day.
+// New creates a CA that is valid for a day.
 func New(t testing.TB) *CA {
 	t.Helper()
 	key := newKey(t)
 	template := &x509.Certificate{
-		SerialNumber: serial(t), Subject: pkix.Name{CommonName: "test authority"}, IsCA: true, BasicConstraintsValid: true,
+		SerialNumber: newSerialNumber(t), Subject: pkix.Name{CommonName: "test authority"}, IsCA: true, BasicConstraintsValid: true,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), KeyUsage: x509.KeyUsageCertSign,
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -40,27 +39,27 @@ func New(t testing.TB) *CA {
 	return &CA{cert, key}
 }
 
-// PEM is the authority's certificate.
-func (ca *CA) PEM() []byte { return block("CERTIFICATE", ca.cert.Raw) }
+// PEM returns the CA's certificate in PEM format.
+func (ca *CA) PEM() []byte { return encodePEM("CERTIFICATE", ca.cert.Raw) }
 
-// Pool is a pool with that certificate alone.
+// Pool returns a pool that contains only the CA's certificate.
 func (ca *CA) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()
 	pool.AddCert(ca.cert)
 	return pool
 }
 
-// Server issues a certificate for servers on this machine, with its key. change may alter what is
-// signed.
-func (ca *CA) Server(t testing.TB, change ...func(*x509.Certificate)) (cert, key []byte) {
+// Server issues a server certificate for localhost and returns it with its private key, both in PEM format. The
+// modifiers may change the template before it is signed.
+func (ca *CA) Server(t testing.TB, modifiers ...func(*x509.Certificate)) (cert, key []byte) {
 	t.Helper()
 	template := &x509.Certificate{
-		SerialNumber: serial(t), Subject: pkix.Name{CommonName: "test server"},
+		SerialNumber: newSerialNumber(t), Subject: pkix.Name{CommonName: "test server"},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
-	for _, c := range change {
+	for _, c := range modifiers {
 		c(template)
 	}
 	private := newKey(t)
@@ -68,14 +67,14 @@ func (ca *CA) Server(t testing.TB, change ...func(*x509.Certificate)) (cert, key
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret, err := x509.MarshalPKCS8PrivateKey(private)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return block("CERTIFICATE", raw), block("PRIVATE KEY", secret)
+	return encodePEM("CERTIFICATE", raw), encodePEM("PRIVATE KEY", keyDER)
 }
 
-// Until has a certificate expire then, and begin a day before.
+// Until returns a modifier that makes a certificate valid for the 24 hours before notAfter.
 func Until(notAfter time.Time) func(*x509.Certificate) {
 	return func(c *x509.Certificate) { c.NotBefore, c.NotAfter = notAfter.Add(-24*time.Hour), notAfter }
 }
@@ -89,7 +88,7 @@ func newKey(t testing.TB) *ecdsa.PrivateKey {
 	return key
 }
 
-func serial(t testing.TB) *big.Int {
+func newSerialNumber(t testing.TB) *big.Int {
 	t.Helper()
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
 	if err != nil {
@@ -98,6 +97,6 @@ func serial(t testing.TB) *big.Int {
 	return n
 }
 
-func block(kind string, raw []byte) []byte {
+func encodePEM(kind string, raw []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: raw})
 }

@@ -1,9 +1,8 @@
-// Package testenv describes the environment that tests run in: which external programs are
-// available, how many tests run in parallel, and how many cases a randomized test tries.
+// Package testenv describes the environment that tests run in: which external programs are available, how many tests
+// run in parallel, and how many cases a randomized test tries.
 //
-// It is the only package that may skip a test. A test calls [Require] for the programs it needs, and
-// is skipped on a machine that lacks one. CI sets TEST_NO_SKIP, which turns every such skip into a
-// failure.
+// It is the only package that may skip a test. A test calls [Require] for the programs it needs, and is skipped if
+// one is missing. CI sets TEST_NO_SKIP, which turns every such skip into a failure.
 package testenv
 
 import (
@@ -31,8 +30,8 @@ func Require(t testing.TB, programs ...string) {
 	}
 }
 
-// Unavailable stops a test that cannot run on this machine; the message says what is missing. It
-// skips the test, or fails it if TEST_NO_SKIP is set.
+// Unavailable stops a test that cannot run on this machine, with a message that explains what is missing. It skips
+// the test, or fails it if TEST_NO_SKIP is set.
 func Unavailable(t testing.TB, format string, args ...any) {
 	t.Helper()
 	reason := fmt.Sprintf(format, args...)

@@ -1,5 +1,5 @@
-// Package discover replaces a library with the clients of 15 clouds. Vault needs them only to find servers
-// for its own Raft storage.
+// Package discover is a stub for a library that imports the clients of 15 cloud providers. Vault uses them only to
+// discover peers for its own Raft storage.
 package discover
 
 import (

@@ -1,0 +1,209 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// cluster is a set of sidelock processes started for one measurement.
+type cluster struct {
+	dir   string
+	args  [][]string // command line of each node
+	nodes []*exec.Cmd
+	api   []string // host:port of each node's API
+}
+
+const (
+	readyTimeout = time.Minute
+	maxVoters    = 5
+)
+
+// statusClient queries the state of the cluster, separately from the measured load.
+var statusClient = &http.Client{Timeout: 5 * time.Second}
+
+var program = flag.String("program", "", "measure this program instead of the present code")
+
+func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
+	dir, err := os.MkdirTemp("", "sidelock-bench-")
+	if err != nil {
+		return nil, err
+	}
+	cl := &cluster{dir: dir}
+	bin := *program
+	if bin == "" {
+		bin = filepath.Join(dir, "sidelock")
+		build := exec.CommandContext(ctx, "go", "build", "-o", bin, "github.com/sidelock/sidelock")
+		build.Env = append(os.Environ(), "CGO_ENABLED=0") // as in release builds
+		if out, err := build.CombinedOutput(); err != nil {
+			return nil, errors.Join(fmt.Errorf("build: %w: %s", err, out), os.RemoveAll(dir))
+		}
+	}
+	ports, err := freePorts(2 * n)
+	if err != nil {
+		return nil, err
+	}
+	var join []string
+	for i := range n {
+		join = append(join, "127.0.0.1:"+ports[n+i])
+	}
+	for i := range n {
+		args := []string{bin, "serve", "--node", fmt.Sprintf("n%d", i+1), "--data-dir", filepath.Join(dir, strconv.Itoa(i)),
+			"--api-addr", "127.0.0.1:" + ports[i],
+			"--peer-addr", join[i], "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024", "--log-level",
+			"warn"}
+		if n > 1 {
+			args = append(args, "--cluster-size", strconv.Itoa(min(n, maxVoters)), "--voters", strconv.Itoa(min(n, maxVoters)),
+				"--join", strings.Join(join, ","))
+		}
+		cl.args, cl.nodes, cl.api = append(cl.args, args), append(cl.nodes, nil), append(cl.api, "127.0.0.1:"+ports[i])
+		if err := cl.start(i); err != nil {
+			cl.stop()
+			return nil, err
+		}
+	}
+	if err := cl.waitReady(ctx); err != nil {
+		cl.stop()
+		return nil, err
+	}
+	return cl, nil
+}
+
+// start starts or restarts node i.
+func (cl *cluster) start(i int) error {
+	cmd := exec.Command(cl.args[i][0], cl.args[i][1:]...)
+	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	cl.nodes[i] = cmd
+	return nil
+}
+
+// freePorts returns n ports that are currently unused.
+func freePorts(n int) ([]string, error) {
+	var ports []string
+	var open []net.Listener
+	defer func() {
+		for _, l := range open {
+			l.Close()
+		}
+	}()
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		open = append(open, l)
+		ports = append(ports, strconv.Itoa(l.Addr().(*net.TCPAddr).Port))
+	}
+	return ports, nil
+}
+
+func (cl *cluster) waitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	for _, addr := range cl.api {
+		for {
+			if resp, err := statusClient.Get("http://" + addr + "/readyz?quorum=1"); err == nil {
+				resp.Body.Close()
+				if resp.StatusCode == http.StatusOK {
+					break
+				}
+			}
+			select {
+			case <-ctx.Done():
+				return fmt.Errorf("wait until the sidecar at %s is ready: %w", addr, ctx.Err())
+			case <-time.After(20 * time.Millisecond):
+			}
+		}
+	}
+	return nil
+}
+
+// targetAddrs returns the API addresses to send load to: those of all nodes, of the Raft leader, or of the followers.
+func (cl *cluster) targetAddrs(via string) ([]string, error) {
+	if via == "all" || len(cl.api) == 1 {
+		return cl.api, nil
+	}
+	leader, err := cl.leader()
+	if err != nil {
+		return nil, err
+	}
+	var chosen []string
+	for i, addr := range cl.api {
+		if (i == leader) == (via == "leader") {
+			chosen = append(chosen, addr)
+		}
+	}
+	if via != "leader" && via != "follower" {
+		return nil, fmt.Errorf("-via %s: all, leader or follower", via)
+	}
+	return chosen, nil
+}
+
+// leader returns the index of the Raft leader.
+func (cl *cluster) leader() (int, error) {
+	for i, addr := range cl.api {
+		var got api.Cluster
+		resp, err := statusClient.Get("http://" + addr + "/v1/cluster")
+		if err != nil {
+			return 0, err
+		}
+		err = json.NewDecoder(resp.Body).Decode(&got)
+		resp.Body.Close()
+		if err != nil {
+			return 0, err
+		}
+		if l := got.RaftLeader; l != nil && l.Name == fmt.Sprintf("n%d", i+1) {
+			return i, nil
+		}
+	}
+	return 0, errors.New("the group has no Raft leader")
+}
+
+// cpuTime returns the total CPU time that the nodes have used so far.
+func (cl *cluster) cpuTime() (total time.Duration) {
+	for _, n := range cl.nodes {
+		total += processCPU(n.Process.Pid)
+	}
+	return total
+}
+
+func (cl *cluster) stop() {
+	for _, n := range cl.nodes {
+		if n == nil {
+			continue
+		}
+		if err := n.Process.Signal(syscall.SIGKILL); err == nil {
+			n.Wait()
+		}
+	}
+	os.RemoveAll(cl.dir)
+}
+
+// processCPU returns the CPU time of a process, or zero if the system has no /proc. It sums over the threads because
+// /proc/PID/stat counts in units of 10 ms, which is more than an idle sidecar uses in a second.
+func processCPU(pid int) (total time.Duration) {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // fails only for a malformed pattern
+	for _, t := range threads {
+		b, _ := os.ReadFile(t) // fails if the thread has exited
+		running, _, _ := strings.Cut(string(b), " ")
+		ns, _ := strconv.Atoi(running)
+		total += time.Duration(ns)
+	}
+	return total
+}

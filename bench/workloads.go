@@ -1,0 +1,176 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	sidelock "github.com/sidelock/sidelock/client"
+)
+
+// client is one of the simulated clients that generate load.
+type client struct {
+	*conn
+	number  int
+	addr    string
+	shared  *sharedConns     // shared by all clients of the same sidecar
+	request *pipelineRequest // sent over shared.pipeline
+	names   []string         // locks that the client holds
+	leases  []string
+	next    int
+}
+
+// workload defines the requests that each client sends.
+type workload struct {
+	prepare func(*client, options, int) error    // runs before the measurement
+	step    func(*client) (time.Duration, error) // runs one iteration and returns its latency
+}
+
+var workloads = map[string]*workload{
+	"acquire":  {step: acquireRelease},
+	"renew":    {prepare: acquireShare, step: renew},
+	"read":     {prepare: acquireShare, step: read},
+	"handover": {step: acquireContended},
+	"pipeline": {prepare: preparePipeline, step: acquireReleasePipelined},
+	"lock":     {prepare: prepareGoClient, step: tryLock},
+}
+
+// sharedConns holds the connections that all clients of one sidecar share.
+type sharedConns struct {
+	once     sync.Once
+	err      error
+	pipeline *pipelineConn
+	lock     func(name string) (release func() error, err error)
+}
+
+func preparePipeline(c *client, _ options, _ int) error {
+	c.request = &pipelineRequest{done: make(chan struct{}, 1)}
+	c.shared.once.Do(func() { c.shared.pipeline, c.shared.err = openPipeline(c.addr) })
+	return c.shared.err
+}
+
+// acquireReleasePipelined is like acquireRelease, but uses a pipeline.
+func acquireReleasePipelined(c *client) (time.Duration, error) {
+	name := fmt.Sprintf("own-%d", c.number)
+	start := time.Now()
+	if err := c.shared.pipeline.do(c.request, http.StatusCreated, `,"do":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
+		return 0, err
+	}
+	took := time.Since(start)
+	return took, c.shared.pipeline.do(c.request, http.StatusOK, `,"do":"release","name":"`, name, `","lease":"`, c.request.lease, `"`)
+}
+
+// prepareGoClient creates one Go client per sidecar, as an application would.
+func prepareGoClient(c *client, _ options, _ int) error {
+	c.shared.once.Do(func() { c.shared.lock, c.shared.err = newLockFunc(c.addr) })
+	return c.shared.err
+}
+
+func newLockFunc(addr string) (func(string) (func() error, error), error) {
+	sidecar, err := sidelock.New("http://" + addr)
+	if err != nil {
+		return nil, err
+	}
+	return func(name string) (func() error, error) {
+		lock, err := sidecar.TryLock(context.Background(), name, sidelock.LockOptions{})
+		if err != nil {
+			return nil, err
+		}
+		return func() error { return lock.Release(context.Background()) }, nil
+	}, nil
+}
+
+// tryLock calls TryLock and Release on the Go client. Such a lock is renewed automatically, and is released if the
+// program dies.
+func tryLock(c *client) (time.Duration, error) {
+	start := time.Now()
+	release, err := c.shared.lock(fmt.Sprintf("own-%d", c.number))
+	if err != nil {
+		return 0, &responseError{op: err.Error()}
+	}
+	took := time.Since(start)
+	return took, release()
+}
+
+type responseError struct {
+	op     string
+	status int
+	body   string
+}
+
+func (u *responseError) Error() string { return fmt.Sprintf("%s: %d %.200s", u.op, u.status, u.body) }
+
+func (c *client) expect(what, method, path, form string, want int) error {
+	status, err := c.do(method, path, form)
+	if err != nil {
+		return err
+	}
+	if status != want {
+		return &responseError{what, status, string(c.body)}
+	}
+	return nil
+}
+
+// acquireRelease acquires a lock with a new lease and releases it, which takes two commits. It returns the latency of
+// the acquire.
+func acquireRelease(c *client) (time.Duration, error) {
+	path := fmt.Sprintf("/v1/locks/own-%d", c.number)
+	start := time.Now()
+	if err := c.expect("acquire", http.MethodPost, path, "ttl=30s", http.StatusCreated); err != nil {
+		return 0, err
+	}
+	took := time.Since(start)
+	return took, c.expect("release", http.MethodDelete, path, "lease="+c.field("lease"), http.StatusOK)
+}
+
+// acquireShare acquires this client's share of the o.leases locks.
+func acquireShare(c *client, o options, clients int) error {
+	for i := c.number; i < o.leases; i += clients {
+		name := fmt.Sprintf("held-%d", i)
+		if err := c.expect("acquire", http.MethodPost, "/v1/locks/"+name, "ttl=1h", http.StatusCreated); err != nil {
+			return err
+		}
+		c.names, c.leases = append(c.names, name), append(c.leases, c.field("lease"))
+	}
+	return nil
+}
+
+func renew(c *client) (time.Duration, error) {
+	i := c.next % len(c.names)
+	c.next++
+	start := time.Now()
+	err := c.expect("renew", http.MethodPut, "/v1/locks/"+c.names[i], "lease="+c.leases[i], http.StatusOK)
+	return time.Since(start), err
+}
+
+func read(c *client) (time.Duration, error) {
+	i := c.next % len(c.names)
+	c.next++
+	start := time.Now()
+	err := c.expect("read", http.MethodGet, "/v1/locks/"+c.names[i], "", http.StatusOK)
+	return time.Since(start), err
+}
+
+// acquireContended waits for the lock that all clients contend for, and releases it immediately. The meaningful
+// result is the throughput: every grant is a handover, so the mean time between grants is the handover latency.
+func acquireContended(c *client) (time.Duration, error) {
+	start := time.Now()
+	if err := c.expect("acquire", http.MethodPost, "/v1/locks/contended", "ttl=30s&wait=60s",
+		http.StatusCreated); err != nil {
+		return 0, err
+	}
+	took := time.Since(start)
+	return took, c.expect("release", http.MethodDelete, "/v1/locks/contended", "lease="+c.field("lease"), http.StatusOK)
+}
+
+// releaseAll releases the locks that the workload's prepare function acquired.
+func releaseAll(c *client) error {
+	for i, name := range c.names {
+		if err := c.expect("release", http.MethodDelete, "/v1/locks/"+name, "lease="+c.leases[i], http.StatusOK); err != nil {
+			return err
+		}
+	}
+	return nil
+}

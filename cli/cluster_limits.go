@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+)
+
+// limitsCommand implements `sidelock limits`.
+type limitsCommand struct {
+	MaxLeases   uint64        `flag:"max-leases" placeholder:"N" help:"Maximum number of leases, from 100 to 1000000."`
+	MaxStateMiB uint64        `flag:"max-state-mib" placeholder:"N" help:"Maximum size of names, owners, metadata and values, from 1 to 1024 MiB."`
+	MinTTL      time.Duration `flag:"min-ttl" placeholder:"TIME" help:"Shortest TTL of new leases, from 1s to 10s."`
+
+	adminFlags
+	outputFlag
+}
+
+const limitsHelp = `Show the limits of the group. With flags, first change those that are given.
+Lower limits end nothing: they only refuse new leases until there is room.`
+
+// Run changes the limits given as flags and then prints all limits.
+func (v *limitsCommand) Run(ctx context.Context, c *invocation) error {
+	minTTL := api.MillisecondsOf(v.MinTTL)
+	if c.isSet("max-leases") && v.MaxLeases == 0 || c.isSet("max-state-mib") && v.MaxStateMiB == 0 ||
+		c.isSet("min-ttl") && minTTL == 0 {
+		return usageError("0 is no limit: leave the flag out to keep the present one")
+	}
+	cl, err := v.adminClient(ctx, c)
+	if err != nil {
+		return err
+	}
+	current, err := cl.ChangeLimits(ctx, api.Limits{MaxLeases: v.MaxLeases, MaxStateMiB: v.MaxStateMiB, MinTTL: minTTL})
+	switch {
+	case errors.Is(err, client.ErrOutcomeUnknown):
+		return unknownOutcome("%s; `sidelock limits` shows the limits in effect", errorText(err))
+	case err != nil:
+		return err
+	case v.json():
+		c.out.json(current)
+	default:
+		c.out.table([][]string{{"LIMIT", "VALUE"}, {"max-leases", strconv.FormatUint(current.MaxLeases, 10)},
+			{"max-state-mib", strconv.FormatUint(current.MaxStateMiB, 10)},
+			{"min-ttl", formatDuration(current.MinTTL.Duration())}})
+	}
+	return nil
+}

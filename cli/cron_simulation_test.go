@@ -1,0 +1,375 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+// TestCronSimulation_FiveMachines_RunsEachRoundOnce simulates a year of a periodic job on five machines, using the
+// decision logic of `run` and the real state machine. Clocks are skewed, machines and the whole cluster go down, jobs
+// fail or overrun, and process supervisors restart them.
+//
+// It does not run in parallel with other tests. Its subtests keep every thread busy, which would delay the goroutines
+// of the tests that supervise real processes by seconds.
+func TestCronSimulation_FiveMachines_RunsEachRoundOnce(t *testing.T) {
+	for seed, zones := range [][]string{{"Europe/Berlin"}, {"America/New_York"}, {"Asia/Kolkata"},
+		{"Europe/Berlin", "America/New_York", "Asia/Kolkata"}} {
+		for i := range cronEntries {
+			line := &cronEntries[i]
+			if line.everyHour && len(zones) > 1 {
+				continue // India's half-hour offset puts its hourly runs at different times
+			}
+			if (seed+i)%4 >= testenv.Cases(1, 4) {
+				continue // the default suite runs each line in only one of the four sets of zones
+			}
+			t.Run(fmt.Sprint(line.fields, " in ", zones), func(t *testing.T) {
+				t.Parallel()
+				newCronSim(t, line, zones, uint64(10*seed+i)).run()
+			})
+		}
+	}
+}
+
+// cronSim simulates a cluster of five machines that all have the same crontab entry.
+type cronSim struct {
+	t          *testing.T
+	random     *rand.Rand
+	line       *cronEntry
+	hosts      []*cronHost
+	partitions []timeRange // periods without quorum even though the machines are up
+	agenda     btree.Map[int64, []func()]
+	now        time.Time
+	working    *simRun // the run that holds the lock
+
+	state       *lease.State
+	index       uint64
+	command     lease.CommandID // identity of the last command
+	lastApplied lease.Time      // when that command was applied
+	clock       lease.Time      // cluster time; stops without quorum
+	hasQuorum   bool
+
+	active []*simRun // runs that have not exited
+	serial int
+	rounds map[string]*roundStats // by name
+	names  map[int64]string       // round names, by the minute that cron scheduled
+}
+
+// roundStats counts what happened in a round.
+type roundStats struct{ runs, done, success, failure, killed int }
+
+// simRun is one simulated `sidelock run --once-per` process.
+type simRun struct {
+	runCommand
+	host    *cronHost
+	lease   lease.ID
+	retries int // remaining restarts by its process supervisor
+	token   lease.Token
+	exit    *uint8 // the job's exit code
+	exited  bool
+}
+
+func newCronSim(t *testing.T, line *cronEntry, zones []string, seed uint64) *cronSim {
+	y := &cronSim{t: t, random: rand.New(rand.NewPCG(seed, 0)), line: line, now: simStart,
+		state: lease.New(), rounds: map[string]*roundStats{}, names: map[int64]string{}}
+	settings := lease.DefaultSettings()
+	y.apply(lease.Command{Op: lease.OpConfigure, Settings: &settings})
+	for i := range 5 {
+		zone, err := time.LoadLocation(zones[i%len(zones)])
+		if err != nil {
+			t.Fatal(err)
+		}
+		h := newCronHost(y.random, fmt.Sprint("host-", i), zone, seed%2 == 1)
+		y.hosts = append(y.hosts, h)
+		for _, s := range h.starts(line) {
+			y.at(s.at, func() { y.startRun(h, &s.minute, y.random.IntN(3)) })
+		}
+		for _, s := range h.downtime {
+			y.at(s.from, func() { y.kill(h); y.updateQuorum() })
+			y.at(s.to, y.updateQuorum)
+		}
+	}
+	for at := simStart; at.Before(simEnd); at = at.Add(time.Duration(y.random.Int64N(int64(40 * day)))) {
+		longest := []time.Duration{2 * time.Minute, 10 * time.Hour, 3 * day}[y.random.IntN(3)]
+		s := timeRange{at, at.Add(time.Duration(y.random.Int64N(int64(longest))))}
+		y.partitions = append(y.partitions, s)
+		y.at(s.from, y.updateQuorum)
+		y.at(s.to, y.updateQuorum)
+	}
+	return y
+}
+
+// at schedules a simulation step.
+func (y *cronSim) at(t time.Time, do func()) {
+	second := t.Add(time.Second - 1).Unix() // round up
+	steps, _ := y.agenda.Get(second)
+	y.agenda.Set(second, append(steps, do))
+}
+
+func (y *cronSim) after(d time.Duration, do func()) { y.at(y.now.Add(max(d, time.Second)), do) }
+
+func (y *cronSim) run() {
+	for y.updateQuorum(); ; {
+		next, _, _ := y.agenda.Min()
+		if next == 0 || next >= simEnd.Unix() {
+			break
+		}
+		if y.advance(time.Unix(next, 0)); y.now.Unix() < next {
+			continue // a renewal may have scheduled an earlier step
+		}
+		_, steps, _ := y.agenda.PopMin()
+		for _, do := range steps {
+			do()
+		}
+	}
+	if err := y.state.CheckInvariants(); err != nil {
+		y.t.Error(err)
+	}
+	y.checkRounds()
+}
+
+// advance moves time forward to the given time, or only to the next lease renewal if any run is holding or waiting.
+func (y *cronSim) advance(to time.Time) {
+	step, renews := max(0, to.Sub(y.now)), y.hasQuorum && len(y.active) > 0
+	if renews {
+		step = min(step, 8*time.Second)
+	}
+	y.now = y.now.Add(step)
+	if y.hasQuorum {
+		y.clock = y.clock.Add(step)
+	}
+	if renews {
+		y.renew()
+	}
+}
+
+// checkRounds checks that each round either completed exactly once or was reported as unsuccessful by every run.
+func (y *cronSim) checkRounds() {
+	for _, s := range y.active {
+		delete(y.rounds, s.round.name) // still in progress when the simulation ends
+	}
+	var total roundStats
+	for name, r := range y.rounds {
+		if r.done > 1 || r.runs > 1 || r.done == 0 && r.success > 0 || r.done == 0 && r.failure+r.killed == 0 {
+			y.t.Errorf("round %s: %+v", name, *r)
+		}
+		total.runs += r.runs
+		total.done += r.done
+	}
+	y.t.Logf("%d rounds: %d were done, %d failed, %d never began", len(y.rounds), total.done, total.runs-total.done, len(y.rounds)-total.runs)
+	if 100*total.done < 80*len(y.rounds) || len(y.rounds) < 10 {
+		y.t.Errorf("only %d of %d rounds were done", total.done, len(y.rounds))
+	}
+}
+
+// updateQuorum recomputes whether the cluster has quorum. When quorum returns, all runs that were waiting for it
+// proceed.
+func (y *cronSim) updateQuorum() {
+	on := 0
+	for _, h := range y.hosts {
+		if !h.isOff(y.now) {
+			on++
+		}
+	}
+	partitioned := slices.ContainsFunc(y.partitions, func(s timeRange) bool { return s.contains(y.now) })
+	before := y.hasQuorum
+	y.hasQuorum = on > len(y.hosts)/2 && !partitioned
+	switch {
+	case y.hasQuorum == before:
+	case y.hasQuorum:
+		for _, s := range slices.Clone(y.active) {
+			y.sendRequest(s)
+		}
+	case y.working != nil: // without renewals, `run` terminates the job after one TTL
+		s, since := y.working, y.clock
+		y.after(s.TTL, func() {
+			if y.clock == since && s.exit == nil && !s.exited {
+				y.exitRun(s, ExitLost)
+			}
+		})
+	}
+}
+
+// startRun starts a run on h. minute is the minute that cron scheduled it for, or nil for a restart by a process
+// supervisor.
+func (y *cronSim) startRun(h *cronHost, minute *int64, retries int) {
+	if h.isOff(y.now) {
+		return
+	}
+	y.serial++
+	s := &simRun{host: h, retries: retries, lease: lease.ID(fmt.Sprintf("start-%032d", y.serial))}
+	s.Lock, s.OncePer, s.Attempts = []string{"nightly"}, y.line.fields, 1
+	now := h.localTime(y.now)
+	if err := s.chooseRound(&invocation{}, now); err != nil {
+		y.t.Fatal(err)
+	}
+	if minute != nil && cmp.Or(y.names[*minute], s.round.name) != s.round.name {
+		y.t.Errorf("%s: cron on %s means %s, and run takes it for %s", now, h.name, y.names[*minute], s.round.name)
+	}
+	if minute != nil {
+		y.names[*minute] = s.round.name
+	}
+	if y.rounds[s.round.name] == nil {
+		y.rounds[s.round.name] = &roundStats{}
+	}
+	y.active = append(y.active, s)
+	y.after(s.maxWait(now), func() { y.giveUp(s) })
+	y.sendRequest(s)
+}
+
+// sendRequest requests the lock or, if the job has finished, reports its exit code.
+func (y *cronSim) sendRequest(s *simRun) {
+	switch {
+	case !y.hasQuorum || s.exited:
+	case s.exit != nil:
+		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, ExitCode: s.exit})
+		y.exitRun(s, int(*s.exit))
+	default:
+		y.handleRejection(s, y.acquire(s).Code)
+	}
+}
+
+func (y *cronSim) acquire(s *simRun) lease.Result {
+	return y.apply(lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, Owner: s.host.name,
+		TTL: s.TTL, Limit: 1, Wait: true, Attempt: 1, Round: &lease.RoundRequest{Name: s.round.name, MaxRuns: uint32(s.Attempts)}})
+}
+
+// handleRejection makes a run exit if its round has already finished.
+func (y *cronSim) handleRejection(s *simRun, code lease.Code) {
+	switch code {
+	case lease.OK:
+	case api.RoundDone:
+		y.skipRound(s, client.ErrRoundDone)
+	case api.RoundFailed:
+		y.skipRound(s, client.ErrRoundFailed)
+	default:
+		y.t.Errorf("%s: %s", y.now, code)
+	}
+}
+
+// apply applies a command and delivers the resulting events to the runs.
+func (y *cronSim) apply(c lease.Command) lease.Result {
+	y.index++
+	e := lease.Entry{Term: 1, Now: y.clock, Wall: y.now.UnixMicro()}
+	if y.clock.Sub(y.lastApplied) > lease.SessionTimeout/2 || y.command.Session == 0 && c.Op != lease.OpConfigure {
+		e.Commands = append(e.Commands, lease.Command{Op: lease.OpOpenSession})
+		y.command = lease.CommandID{Session: y.command.Session + 1}
+	}
+	y.lastApplied = y.clock
+	y.command.Seq, y.command.MinPendingSeq = y.command.Seq+1, y.command.Seq+1
+	c.CommandID = y.command
+	e.Commands = append(e.Commands, c)
+	results, events := y.state.Apply(y.index, 1, e)
+	for _, e := range events {
+		i := slices.IndexFunc(y.active, func(s *simRun) bool { return s.lease == e.Lease })
+		switch {
+		case i < 0:
+		case e.Kind == lease.EventGranted:
+			y.runJob(y.active[i], e.Token)
+		case e.Kind == lease.EventDequeued:
+			y.handleRejection(y.active[i], lease.Code(e.Reason.String()))
+		}
+	}
+	return results[len(results)-1]
+}
+
+func (y *cronSim) renew() {
+	var renewals []lease.Renewal
+	for _, s := range y.active {
+		renewals = append(renewals, lease.Renewal{Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, Attempt: 1, Hold: true})
+	}
+	y.apply(lease.Command{Op: lease.OpKeepAlive, Renewals: renewals})
+}
+
+// runJob runs the job.
+func (y *cronSim) runJob(s *simRun, token lease.Token) {
+	if y.working != nil {
+		y.t.Errorf("%s: %s and %s work at the same time", y.now, y.working.host.name, s.host.name)
+	}
+	y.working, s.token = s, token
+	y.rounds[s.round.name].runs++
+	y.acquire(s) // the sidecar claims the grant before it notifies the client
+	longest := 2 * time.Minute
+	if y.random.IntN(50) == 0 {
+		longest = min(s.round.length*3/2, 2*day)
+	}
+	y.after(time.Duration(y.random.Int64N(int64(longest))), func() {
+		if s.exited {
+			return
+		}
+		y.working = nil
+		s.exit = new(uint8)
+		if y.random.IntN(20) == 0 {
+			*s.exit = 3
+		} else {
+			y.rounds[s.round.name].done++
+		}
+		y.sendRequest(s)
+		y.after(roundResultTimeout, func() { y.exitRun(s, int(*s.exit)) })
+	})
+}
+
+func (y *cronSim) giveUp(s *simRun) {
+	switch {
+	case s.exited || s.token != 0:
+	case !y.hasQuorum:
+		y.skipRound(s, client.ErrUnavailable)
+	default:
+		y.skipRound(s, client.ErrHeld)
+		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, NotStarted: true})
+	}
+}
+
+// skipRound makes a run exit without running the job, with the exit code that `run` would choose.
+func (y *cronSim) skipRound(s *simRun, cause error) {
+	latest := &api.Round{} // unknown without quorum
+	if r := y.state.Query(lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: s.Lock[0]}).Info.Round; r != nil && y.hasQuorum {
+		latest = &api.Round{Name: r.Name, State: r.State.String(), Owner: r.Owner}
+	}
+	_, code := s.describeRoundOutcome(cause, latest, func(time.Time) string { return "" })
+	y.exitRun(s, code)
+}
+
+// exitRun makes a run exit with code. After a failure, its process supervisor may restart it.
+func (y *cronSim) exitRun(s *simRun, code int) {
+	if s.exited {
+		return
+	}
+	y.removeRun(s)
+	if code == 0 {
+		y.rounds[s.round.name].success++
+		return
+	}
+	y.rounds[s.round.name].failure++
+	if s.retries > 0 {
+		y.after(5*time.Minute, func() { y.startRun(s.host, nil, s.retries-1) })
+	}
+}
+
+func (y *cronSim) removeRun(s *simRun) {
+	s.exited = true
+	y.active = slices.DeleteFunc(y.active, func(other *simRun) bool { return other == s })
+	if y.working == s {
+		y.working = nil
+	}
+}
+
+// kill kills the runs on a machine that is being turned off.
+func (y *cronSim) kill(h *cronHost) {
+	for _, s := range slices.Clone(y.active) {
+		if s.host == h {
+			y.rounds[s.round.name].killed++
+			y.removeRun(s)
+		}
+	}
+}

@@ -1,0 +1,259 @@
+package cli
+
+import (
+	"go/ast"
+	"go/parser"
+	gotoken "go/token"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/sidelock/sidelock/internal/bootstrap"
+	"github.com/sidelock/sidelock/internal/store"
+	"go.yaml.in/yaml/v3"
+)
+
+const onCallPage = "../docs/on-call.md"
+
+// onCallSection returns one section of the on-call page.
+func onCallSection(t *testing.T, title string) string {
+	t.Helper()
+	return readSection(t, onCallPage, title)
+}
+
+// wantRows checks that each word appears, formatted as code, in the first column of exactly one row of the section's
+// tables.
+func wantRows(t *testing.T, title string, words ...string) {
+	t.Helper()
+	rows := map[string]int{}
+	for line := range strings.Lines(onCallSection(t, title)) {
+		cells := strings.Split(line, "|")
+		if len(cells) < 4 || slices.ContainsFunc(cells[1:len(cells)-1],
+			func(c string) bool { return strings.TrimSpace(c) == "" }) {
+			continue // not a table row, or a cell is empty
+		}
+		for _, word := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cells[1], -1) {
+			rows[word[1]]++
+		}
+	}
+	for _, word := range words {
+		if rows[word] != 1 {
+			t.Errorf("%s, %q: %d rows for %s", onCallPage, title, rows[word], word)
+		}
+	}
+	if len(words) == 0 {
+		t.Errorf("%q: nothing to look for", title)
+	}
+}
+
+// The alert carries only an error code, because metrics have no detail message.
+func TestOnCallPage_RejectionAlert_ExplainsEveryCode(t *testing.T) {
+	rules, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
+	codes := regexp.MustCompile(`sidelock_requests_total\{code=~"([^"]+)"`).FindSubmatch(rules)
+	if err != nil || codes == nil {
+		t.Fatalf("no alert of refusals: %v", err)
+	}
+	row := regexp.MustCompile("(?m)^.*`SidelockRefusing` .*$").FindString(onCallSection(t, "Alerts"))
+	for code := range strings.SplitSeq(string(codes[1]), "|") {
+		if !strings.Contains(row, "`"+code+"`") {
+			t.Errorf("%s: the row of SidelockRefusing does not explain %s", onCallPage, code)
+		}
+	}
+}
+
+// Every alert must link to its own row, and the page must not describe an alert that does not exist.
+func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
+	raw, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var rules struct {
+		Groups []struct {
+			Rules []struct {
+				Alert, For          string
+				Labels, Annotations map[string]string
+			}
+		}
+	}
+	if err := yaml.Unmarshal(raw, &rules); err != nil {
+		t.Fatal(err)
+	}
+	text := onCallSection(t, "Alerts")
+	var alerts []string
+	for _, g := range rules.Groups {
+		for _, r := range g.Rules {
+			alerts = append(alerts, r.Alert)
+			page, anchor, _ := strings.Cut(r.Annotations["runbook_url"], "#")
+			if row := `| <a id="` + anchor + "\"></a>`" + r.Alert +
+				"` |"; !strings.HasSuffix(page, "/docs/on-call.md") || !strings.Contains(text, row) {
+				t.Errorf("%s links to %s, which is not its row", r.Alert, r.Annotations["runbook_url"])
+			}
+			if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
+				t.Errorf("%s does not say what is wrong, or what to do: %v", r.Alert, r.Annotations)
+			}
+			if r.For == "" || r.Labels["severity"] == "" {
+				t.Errorf("%s is an alert at once, or has no severity: %q %v", r.Alert, r.For, r.Labels)
+			}
+		}
+	}
+	alerts = slices.Compact(alerts)
+	wantRows(t, "Alerts", alerts...)
+	for _, told := range regexp.MustCompile(`(?m)^\| .*`+"`(Sidelock[A-Za-z]+)` \\|").FindAllStringSubmatch(text, -1) {
+		if !slices.Contains(alerts, told[1]) {
+			t.Errorf("%s is no alert of the rules", told[1])
+		}
+	}
+}
+
+func TestCLIPage_DocumentsEveryExitCode(t *testing.T) {
+	text := readSection(t, "../docs/cli.md", "Exit codes")
+	for _, code := range []int{ExitOK, ExitFailed, ExitUsage, ExitHeld, ExitLost, ExitNotExecutable, ExitNotFound,
+		ExitSignal} {
+		if !regexp.MustCompile(`(?m)^\| [^|]*\b` + strconv.Itoa(code) + `\b[^|]*\|`).MatchString(text) {
+			t.Errorf("exit code %d has no row", code)
+		}
+	}
+}
+
+// parseSources parses the non-test Go files in dir.
+func parseSources(t *testing.T, dir string) (files []*ast.File) {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil || len(names) == 0 {
+		t.Fatalf("no files in %s: %v", dir, err)
+	}
+	for _, name := range names {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(gotoken.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, file)
+	}
+	return files
+}
+
+func TestOnCallPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
+	var codes []string
+	for _, file := range parseSources(t, "../internal/peer") {
+		ast.Inspect(file, func(n ast.Node) bool {
+			spec, ok := n.(*ast.ValueSpec)
+			if !ok || len(spec.Values) != 1 {
+				return true
+			}
+			of, named := spec.Type.(*ast.Ident)
+			if value, literal := spec.Values[0].(*ast.BasicLit); named && of.Name == "Code" && literal {
+				codes = append(codes, mustUnquote(t, value))
+			}
+			return true
+		})
+	}
+	if len(codes) < 12 {
+		t.Errorf("only %d codes were found: %v", len(codes), codes)
+	}
+	wantRows(t, "Why a peer is refused", codes...)
+}
+
+func mustUnquote(t *testing.T, literal *ast.BasicLit) string {
+	t.Helper()
+	text, err := strconv.Unquote(literal.Value)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return text
+}
+
+// Messages that are written at the point where the node stops are found in the source. The others are listed in this
+// test.
+func TestOnCallPage_DocumentsEveryFatalError(t *testing.T) {
+	text := onCallSection(t, "Why a sidecar stops")
+	found := 0
+	for _, dir := range []string{"..", "../raftnode", "../raftnode/internal/membership", "../raftnode/internal/replica",
+		"../internal/store"} {
+		for _, file := range parseSources(t, dir) {
+			ast.Inspect(file, func(n ast.Node) bool {
+				for _, format := range fatalErrorFormats(t, n) {
+					found++
+					if phrase := firstPhrase(format); !strings.Contains(text, phrase) {
+						t.Errorf("%q, of %q, is not on %s", phrase, format, onCallPage)
+					}
+				}
+				return true
+			})
+		}
+	}
+	if found < 12 {
+		t.Errorf("only %d messages were found in the source", found)
+	}
+	for phrase, err := range map[string]error{
+		"this node's data cannot be trusted. Way out:": &store.CorruptError{File: "f"},
+		"cannot map files into memory":                 &store.DiskError{File: "f", Err: store.ErrNoMap},
+		"could not be written":                         &store.DiskError{File: "f", Err: syscall.ENOSPC},
+		"a write that failed is never tried again":     &store.DiskError{File: "f", Err: syscall.ENOSPC},
+		"could not be read":                            &store.DiskError{File: "f", Read: true, Err: syscall.EIO},
+		"has not come back for 30s: the disk hangs":    &store.StallError{File: "f", What: "a write"},
+		"this node promised to found a group of":       &bootstrap.ConflictError{},
+		"its data directory has forgotten the promise": &bootstrap.LostPromiseError{},
+		"run the release of sidelock that wrote it":    &store.FormatError{File: "f"},
+	} {
+		if !strings.Contains(err.Error(), phrase) {
+			t.Errorf("%q is no word of %T: %v", phrase, err, err)
+		}
+		if !strings.Contains(text, phrase) {
+			t.Errorf("%q, of %T, is not on %s", phrase, err, onCallPage)
+		}
+	}
+}
+
+// fatalErrorFormats returns the format strings of the errors with which n stops the process.
+func fatalErrorFormats(t *testing.T, n ast.Node) (formats []string) {
+	var ends []ast.Expr
+	switch n := n.(type) {
+	case *ast.CallExpr:
+		if s, ok := n.Fun.(*ast.SelectorExpr); ok && 
+			slices.Contains([]string{"Fatal", "Stop", "stop", "stopWithError", "fail", "report"}, s.Sel.Name) {
+			ends = n.Args
+		}
+	case *ast.CompositeLit:
+		if of, ok := n.Type.(*ast.Ident); ok && (of.Name == "died" || of.Name == "StaleError") {
+			ends = n.Elts
+		}
+	case *ast.FuncDecl:
+		if slices.Contains([]string{"splitBrainError", "NewReplacedError", "NewCopyError"}, n.Name.Name) { // these errors are fatal too
+			ast.Inspect(n.Body, func(inner ast.Node) bool {
+				if call, ok := inner.(*ast.CallExpr); ok {
+					ends = append(ends, call)
+				}
+				return true
+			})
+		}
+	}
+	for _, e := range ends {
+		call, ok := e.(*ast.CallExpr)
+		if !ok || len(call.Args) == 0 {
+			continue
+		}
+		s, ok := call.Fun.(*ast.SelectorExpr)
+		if literal, isText := call.Args[0].(*ast.BasicLit); ok && s.Sel.Name == "Errorf" && isText {
+			formats = append(formats, mustUnquote(t, literal))
+		}
+	}
+	return formats
+}
+
+// firstPhrase returns the first literal part of a format string that is long enough to search for.
+func firstPhrase(format string) string {
+	for _, part := range regexp.MustCompile(`%[a-z]`).Split(format, -1) {
+		if part = strings.Trim(part, " :,;"); len(part) >= 8 {
+			return part
+		}
+	}
+	return format
+}

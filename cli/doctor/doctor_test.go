@@ -1,0 +1,229 @@
+//go:build e2e
+
+package doctor_test
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/cli/doctor"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// diagnosis is the parsed output of `sidelock doctor`.
+type diagnosis struct {
+	chaos.Ran
+	Findings []doctor.Finding // each finding's full text is in Message
+}
+
+var findingLine = regexp.MustCompile(`(?m)^(ok|warn|fail) +(\S+) +(.*)$`)
+
+// runDoctor runs `sidelock doctor` with the node's own settings plus any extra arguments.
+func runDoctor(t *testing.T, n *chaos.Node, more ...string) diagnosis {
+	t.Helper()
+	d := diagnosis{Ran: n.Command("doctor", more...)}
+	for _, m := range findingLine.FindAllStringSubmatch(d.Stdout, -1) {
+		d.Findings = append(d.Findings, doctor.Finding{Severity: doctor.Severity(m[1]), Check: doctor.Check(m[2]), Message: m[3]})
+	}
+	if (d.Code == 0) == slices.ContainsFunc(d.Findings, func(f doctor.Finding) bool { return f.Severity == doctor.Fail }) {
+		t.Errorf("exit code %d: %s\n%s", d.Code, d.Stdout, d.Stderr)
+	}
+	return d
+}
+
+// want fails the test unless the check has a finding with the given severity that contains all of parts.
+func (d diagnosis) want(t *testing.T, v doctor.Severity, c doctor.Check, parts ...string) {
+	t.Helper()
+	for _, f := range d.Findings {
+		if f.Check == c && f.Severity == v && !slices.ContainsFunc(parts,
+			func(s string) bool { return !strings.Contains(f.Message, s) }) {
+			return
+		}
+	}
+	t.Errorf("no %s of %s that says %q:\n%s", v, c, parts, d.Stdout)
+}
+
+// wantAllOK fails the test if any finding is not OK. The disk check is exempt, because many tests share the disk.
+func (d diagnosis) wantAllOK(t *testing.T) {
+	t.Helper()
+	for _, f := range d.Findings {
+		if f.Severity != doctor.OK && f.Check != doctor.Disk {
+			t.Errorf("%+v", f)
+		}
+	}
+}
+
+// snapshotDir describes all files under dir, including their contents and modification times. The times of
+// directories are omitted, because the fsync probe creates and removes a file.
+func snapshotDir(t *testing.T, dir string) string {
+	t.Helper()
+	var b strings.Builder
+	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		info, err := e.Info()
+		if err != nil {
+			return err
+		}
+		fmt.Fprintln(&b, path, info.Mode())
+		if e.Type().IsRegular() {
+			fmt.Fprintln(&b, info.Size(), info.ModTime())
+			content, err := os.ReadFile(path)
+			fmt.Fprintf(&b, "%x\n", content)
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b.String()
+}
+
+// writeSecret writes a peer secret file and returns its path.
+func writeSecret(t *testing.T, name, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(file, []byte(text+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+const (
+	ourSecret   = "kBq2VxR7mZs9TfLw3YhNc8DpJg5Aua4E"
+	otherSecret = "Zr8WnXy4PqHt6MbVk2JdFs9GcLe3Ua7B"
+)
+
+func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3, "--peer-secret-file", writeSecret(t, "secret", ourSecret), "--ops-addr", "127.0.0.1:0",
+		"--cluster-name", "prod")
+	n, stopped := g.Others(g.Leader())[0], g.Others(g.Leader())[1]
+	held := n.Post("/v1/locks/nightly", "ttl", "5m").Want(t, 201).Body
+	logs := map[*chaos.Node]int{}
+	for _, n := range g.Nodes {
+		logs[n] = len(n.Log())
+	}
+	term := n.Get("/v1/cluster").Want(t, 200).Body.Term
+	for _, n := range g.Nodes {
+		d := runDoctor(t, n)
+		d.wantAllOK(t)
+		d.want(t, doctor.OK, doctor.DataDir, "a sidecar already runs on "+n.Dir+" (PID ", "`sidelock status` shows its state")
+		d.want(t, doctor.OK, doctor.Port, "--peer-addr "+n.Peer, "a sidecar runs here")
+		for _, other := range g.Others(n) {
+			d.want(t, doctor.OK, doctor.Peer, other.Peer, other.Name)
+		}
+	}
+	for _, n := range g.Nodes {
+		if said := n.Log()[logs[n]:]; strings.Contains(said, "level=WARN") || strings.Contains(said, "level=ERROR") {
+			t.Errorf("%s was disturbed: %s", n.Name, said)
+		}
+	}
+	if now := n.Get("/v1/cluster").Want(t, 200).Body; now.Term != term || len(now.Members) != 3 {
+		t.Errorf("the group is another: %+v", now)
+	}
+	n.Put("/v1/locks/nightly", "lease", held.Lease).Want(t, 200)
+
+	stopped.Terminate()
+	if code := stopped.Wait(); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	before := snapshotDir(t, stopped.Dir)
+	var d diagnosis
+	chaos.Until(t, 10*time.Second, "the others to warn that the group misses this one", func() error {
+		d = runDoctor(t, stopped)
+		for _, f := range d.Findings {
+			if f.Check == doctor.Cluster && f.Severity == doctor.Warn {
+				return nil
+			}
+		}
+		return fmt.Errorf("%+v", d.Findings)
+	})
+	if d.Code != 0 {
+		t.Errorf("%+v", d.Findings)
+	}
+	d.want(t, doctor.OK, doctor.DataDir, "is that of node")
+	d.want(t, doctor.Warn, doctor.DataDir, "no sidecar runs on "+stopped.Dir, "start it")
+	if after := snapshotDir(t, stopped.Dir); after != before {
+		t.Errorf("the data directory was\n%.3000s\nand is\n%.3000s", before, after)
+	}
+	stopped.Start()
+	g.AwaitReady()
+	// n learns within one ping that the member is back.
+	chaos.Until(t, 10*time.Second, "the group to be as it was", func() error {
+		if now := n.Get("/v1/cluster").Want(t, 200).Body; now.Tolerance != 1 || len(now.Members) != 3 {
+			return fmt.Errorf("%+v", now)
+		}
+		return nil
+	})
+}
+
+func TestDoctor_WrongPeerSecret_FailsPeerChecks(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3, "--peer-secret-file", writeSecret(t, "secret", ourSecret))
+	n := g.Others(g.Leader())[0]
+	n.Kill()
+	d := runDoctor(t, n, "--peer-secret-file", writeSecret(t, "other", otherSecret))
+	for _, other := range g.Others(n) {
+		d.want(t, doctor.Fail, doctor.Peer, other.Peer, "secret")
+	}
+	d = runDoctor(t, n, "--peer-secret-file", writeSecret(t, "short", "too short"))
+	d.want(t, doctor.Fail, doctor.PeerTrust, "at least 32")
+	d.want(t, doctor.Warn, doctor.Peer, "no peer was visited")
+}
+
+func TestPeers_DownOrInOtherCluster_AreReported(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	other := chaos.Start(t, 1).Nodes[0]
+	n := g.Others(g.Leader())[0]
+	gone := g.Others(n)[0]
+	gone.Kill()
+	d := runDoctor(t, n, "--join", other.Peer)
+	d.want(t, doctor.Fail, doctor.Peer, gone.Peer, "is not reachable", "start the sidecar there")
+	d.want(t, doctor.Fail, doctor.Peer, other.Peer, "is of cluster "+other.Get("/v1/cluster").Want(t, 200).Body.ID,
+		"correct --join")
+	fresh := chaos.Empty(t).Add("n9", "--cluster-size", "3", "--join", other.Peer)
+	runDoctor(t, fresh).want(t, doctor.OK, doctor.Peer, other.Peer, "answers after", "is of cluster ")
+}
+
+func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	n.Post("/v1/locks/nightly", "ttl", "5m").Want(t, 201)
+	d := runDoctor(t, n, "--cluster-size", "3", "--join", n.Peer)
+	d.want(t, doctor.OK, doctor.DataDir, "a sidecar already runs on "+n.Dir)
+	n.Terminate()
+	n.Wait()
+	d = runDoctor(t, n, "--cluster-size", "3", "--join", n.Peer)
+	d.want(t, doctor.Fail, doctor.DataDir, "belongs to a group of one, and --cluster-size is 3",
+		"start it with --cluster-size 1 and let the others join it (--cluster-state existing)")
+	file := filepath.Join(n.Dir, "membership.json")
+	content, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(file, content[:len(content)/16], 0o600); err != nil {
+		t.Fatal(err)
+	}
+	before := snapshotDir(t, n.Dir)
+	d = runDoctor(t, n)
+	d.want(t, doctor.Fail, doctor.DataDir, file, "damaged or cut off", "Way out")
+	if snapshotDir(t, n.Dir) != before {
+		t.Error("the damaged directory was changed")
+	}
+	if err := errors.Join(os.WriteFile(file, content, 0o600), os.Chmod(n.Dir, 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	runDoctor(t, n).want(t, doctor.Warn, doctor.DataDir, "chmod 700")
+}

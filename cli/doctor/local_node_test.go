@@ -1,0 +1,90 @@
+//go:build e2e
+
+package doctor_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/cli/doctor"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+func TestDoctor_CopiedDataDir_ReportsDuplicateNode(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	n.Pause()
+	duplicate := chaos.Empty(t).Add(n.Name, "--cluster-size", "1", "--join", n.Peer)
+	n.CopyTo(duplicate.Dir)
+	n.Resume()
+	runDoctor(t, duplicate).want(t, doctor.Fail, doctor.Peer, n.Peer, "another process with this directory's identity",
+		"is a copy")
+}
+
+func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	other := chaos.Empty(t).Add(n.Name, "--cluster-size", "1", "--join", n.Peer)
+	other.Start()
+	chaos.Until(t, 10*time.Second, "the sidecar to be refused", func() error {
+		if !strings.Contains(other.Log(), "give each sidecar its own --node") {
+			return errors.New("it is not")
+		}
+		return nil
+	})
+	runDoctor(t, other).want(t, doctor.Fail, doctor.Peer, n.Peer, "has the name of this one", "--node")
+}
+
+// The ports belong to the paused node itself, so doctor must not advise stopping the program that uses them.
+func TestPorts_LocalNodePaused_Pass(t *testing.T) {
+	t.Parallel()
+	n := chaos.Empty(t).Add("n1", "--cluster-size", "1")
+	n.Start()
+	n.AwaitReady()
+	n.Pause()
+	defer n.Resume()
+	d := runDoctor(t, n)
+	pid, err := os.ReadFile(filepath.Join(n.Dir, "lock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wake := "kill -CONT " + strings.TrimSpace(string(pid))
+	d.want(t, doctor.Fail, doctor.DataDir, "the sidecar that runs on "+n.Dir+" is paused", wake)
+	for _, flag := range []string{"--api-addr " + n.API, "--peer-addr " + n.Peer} {
+		d.want(t, doctor.OK, doctor.Port, flag, "a sidecar runs here")
+	}
+	for _, command := range []string{"status", "locks --output json", "release --force nightly"} {
+		began := time.Now()
+		asked := n.Run(strings.Fields(command + " --server " + n.API)...)
+		if asked.Code != 1 || !strings.Contains(asked.Stderr, "does not answer: it is paused") {
+			t.Errorf("exit code %d: %s", asked.Code, asked.Stderr)
+		}
+		if took := time.Since(began); took > 8*time.Second { // the client's default timeout would take 10 s
+			t.Errorf("%s took %s", command, took)
+		}
+	}
+}
+
+// Only the local node knows about the other cluster. Nothing in the configuration leads doctor to it.
+func TestDoctor_SplitBrainSeenByLocalNode_Warns(t *testing.T) {
+	t.Parallel()
+	lone := chaos.Start(t, 1).Nodes[0]
+	other := chaos.Start(t, 1).Nodes[0]
+	other.Terminate()
+	other.Wait()
+	other.Tell("--cluster-size", "1", "--join", lone.Peer)
+	other.Start()
+	chaos.Until(t, 20*time.Second, "doctor to warn of the other group", func() error {
+		for _, f := range runDoctor(t, lone).Findings {
+			if f.Check == doctor.Cluster && f.Severity == doctor.Warn &&
+				strings.Contains(f.Message, "another group grants the same locks; "+other.Name+" at "+other.Peer) {
+				return nil
+			}
+		}
+		return errors.New("it does not")
+	})
+}

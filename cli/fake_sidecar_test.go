@@ -1,0 +1,222 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// fakeSidecar is a sidecar whose responses are scripted by the test.
+type fakeSidecar struct {
+	*httptest.Server
+	streams chan *fakeStream // hold streams, as they are opened
+	deletes chan fakeRelease // releases that are waiting for a response
+
+	mu         sync.Mutex
+	responses  map[string]fakeResponse     // keyed like "GET /v1/locks/nightly", with or without a query
+	requestLog []string                    // includes the query, or the form of a PUT
+	overrides  map[string]responseOverride // take precedence over responses
+}
+
+// responseOverride replaces the response body for a limited number of requests.
+type responseOverride struct {
+	remaining int
+	body      string
+}
+
+type fakeResponse struct {
+	status int
+	body   string
+	due    <-chan time.Time // when to send it
+}
+
+type fakeRelease struct {
+	path, lease string
+	form        url.Values
+	proceed     chan struct{} // the test closes it to let the response be sent
+}
+
+func newFakeSidecar(t *testing.T) *fakeSidecar {
+	t.Helper()
+	s := &fakeSidecar{streams: make(chan *fakeStream, 10), deletes: make(chan fakeRelease, 10),
+		responses: map[string]fakeResponse{}, overrides: map[string]responseOverride{}}
+	s.Server = httptest.NewServer(s)
+	t.Cleanup(func() {
+		s.Server.CloseClientConnections()
+		s.Server.Close()
+	})
+	return s
+}
+
+// on sets the response to a request.
+func (s *fakeSidecar) on(call string, status int, body string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.responses[call] = fakeResponse{status: status, body: body}
+}
+
+// onDelayed sets a response that is sent when due fires, or never if due is nil.
+func (s *fakeSidecar) onDelayed(call string, due <-chan time.Time, body string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.responses[call] = fakeResponse{body: body, due: due}
+}
+
+// overrideFirst replaces the body of a response registered with on, for the given number of requests.
+func (s *fakeSidecar) overrideFirst(call string, times int, body string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.overrides[call] = responseOverride{times, body}
+}
+
+// listenUnix makes the sidecar listen on a Unix socket as well.
+func (s *fakeSidecar) listenUnix(t *testing.T, path string) {
+	t.Helper()
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: s}
+	go func() { _ = server.Serve(l) }()
+	t.Cleanup(func() { server.Close() })
+}
+
+// requests returns the requests received so far, except GET /v1/cluster, which most commands send first.
+func (s *fakeSidecar) requests() (calls []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, call := range s.requestLog {
+		if call != "GET /v1/cluster" {
+			calls = append(calls, call)
+		}
+	}
+	return calls
+}
+
+func (s *fakeSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/v1/pipeline" {
+		s.pipeline(w, r)
+		return
+	}
+	form, _ := io.ReadAll(r.Body)
+	s.mu.Lock()
+	logLine := r.Method + " " + r.URL.RequestURI()
+	if r.Method == http.MethodPut && len(form) > 0 {
+		logLine += "?" + string(form)
+	}
+	s.requestLog = append(s.requestLog, logLine)
+	resp, known := s.responses[r.Method+" "+r.URL.RequestURI()]
+	if !known {
+		resp, known = s.responses[r.Method+" "+r.URL.Path]
+	}
+	if e := s.overrides[r.Method+" "+r.URL.Path]; e.remaining > 0 {
+		resp.body = e.body
+		s.overrides[r.Method+" "+r.URL.Path] = responseOverride{e.remaining - 1, e.body}
+	}
+	s.mu.Unlock()
+	switch {
+	case known && resp.status == 0:
+		select {
+		case <-resp.due:
+			respond(w, http.StatusOK, resp.body)
+		case <-r.Context().Done():
+		}
+	case known && strings.HasPrefix(resp.body, `{"event"`):
+		w.Header().Set("Content-Type", "application/x-ndjson")
+		_, _ = io.WriteString(w, resp.body)
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	case known:
+		respond(w, resp.status, resp.body)
+	case r.Method == http.MethodDelete:
+		d := fakeRelease{path: r.URL.Path, lease: r.Header.Get("Sidelock-Lease"), form: r.URL.Query(),
+			proceed: make(chan struct{})}
+		s.deletes <- d
+		select {
+		case <-d.proceed:
+		case <-r.Context().Done():
+		}
+		respond(w, http.StatusOK, `{"name":"nightly","state":"released"}`)
+	case strings.HasSuffix(r.URL.Path, "/history"): // default: a resource that was never used
+		respond(w, http.StatusOK, `{"name":"unused","index":0,"events":[],"notable":[]}`)
+	default:
+		respond(w, http.StatusNotFound, `{"code":"not_found","title":"No such page","status":404}`)
+	}
+}
+
+func respond(w http.ResponseWriter, status int, body string) {
+	kind := "application/json"
+	if status >= 400 {
+		kind = "application/problem+json"
+	}
+	w.Header().Set("Content-Type", kind)
+	w.WriteHeader(status)
+	_, _ = io.WriteString(w, body)
+}
+
+// fakeStream is a hold stream.
+type fakeStream struct {
+	path, lease string
+	form        url.Values
+	arrived     time.Time
+	lines       chan string
+	closed      <-chan struct{} // closed when the client cancels the hold or disconnects
+}
+
+// send sends a line. If the line has valid_for_ms, the matching at_ms is added.
+func (h *fakeStream) send(format string, args ...any) {
+	at := fmt.Sprintf(`"at_ms":%d,"valid_for_ms"`, time.Since(h.arrived).Milliseconds())
+	select {
+	case h.lines <- strings.ReplaceAll(fmt.Sprintf(format, args...), `"valid_for_ms"`, at):
+	case <-h.closed:
+	case <-time.After(testTimeout):
+	}
+}
+
+// grantLock grants the lock.
+func (h *fakeStream) grantLock(token int, ttl, validFor time.Duration) {
+	h.send(`{"event":"held","lease":%q,"token":%d,"ttl_ms":%d,"valid_for_ms":%d}`, h.lease, token, ttl.Milliseconds(),
+		validFor.Milliseconds())
+}
+
+// nextStream waits for the next hold stream.
+func (s *fakeSidecar) nextStream(t *testing.T) *fakeStream {
+	t.Helper()
+	select {
+	case h := <-s.streams:
+		return h
+	case <-time.After(testTimeout):
+		t.Fatal("no hold stream was opened")
+		return nil
+	}
+}
+
+// nextRelease waits for the next release request. The response is withheld until the test closes proceed.
+func (s *fakeSidecar) nextRelease(t *testing.T) fakeRelease {
+	t.Helper()
+	select {
+	case d := <-s.deletes:
+		return d
+	case <-time.After(testTimeout):
+		t.Fatal("nothing was released")
+		return fakeRelease{}
+	}
+}
+
+// wantNoRelease fails the test if a release request has arrived.
+func (s *fakeSidecar) wantNoRelease(t *testing.T) {
+	t.Helper()
+	select {
+	case d := <-s.deletes:
+		t.Errorf("%s was released too early", d.path)
+		close(d.proceed)
+	default:
+	}
+}

@@ -1,0 +1,76 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+)
+
+// resourceView presents a lock or an election uniformly. An election appears as a lock whose holder is the leader.
+type resourceView struct {
+	api.Lock
+	kind        client.Kind
+	value       string // the leader's value
+	holderCount int    // may exceed len(Holders), which lists truncate
+	waiterCount int
+	response    any // the original API response, for --output json
+}
+
+func lockView(l api.Lock) *resourceView {
+	return &resourceView{Lock: l, kind: client.KindLock, response: l, holderCount: max(orZero(l.HolderCount), len(l.Holders)),
+		waiterCount: max(orZero(l.QueueLength), len(l.Queue))}
+}
+
+func electionView(e api.Election) *resourceView {
+	view := &resourceView{kind: client.KindElection, response: e, waiterCount: max(orZero(e.CandidateCount), len(e.Candidates)),
+		Lock: api.Lock{Name: e.Name, State: "free", Index: e.Index, Staleness: e.Staleness}}
+	if l := e.Leader; l != nil {
+		view.State, view.value, view.holderCount = "led", l.Value, 1
+		view.Holders = []api.Holder{{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor, ExpiresIn: l.ExpiresIn,
+			Metadata: l.Metadata, Provenance: &l.Provenance, Ended: l.Ended}}
+	}
+	for _, c := range e.Candidates {
+		view.Queue = append(view.Queue, api.Waiter{Owner: c.Owner, Waited: c.Waited})
+	}
+	return view
+}
+
+// getResource returns the state of a lock or an election.
+func getResource(ctx context.Context, cl *admin.Admin, kind client.Kind, name string) (*resourceView, error) {
+	if kind == client.KindElection {
+		e, err := cl.GetElection(ctx, name)
+		return electionView(orZero(e)), err
+	}
+	l, err := cl.GetLock(ctx, name)
+	return lockView(orZero(l)), err
+}
+
+// listResources returns the locks or elections that match o, sorted by name.
+func listResources(ctx context.Context, cl *admin.Admin, kind client.Kind, o admin.ListOptions) (views []*resourceView, err error) {
+	if kind == client.KindElection {
+		for e, err := range cl.Elections(ctx, o) {
+			if err != nil {
+				return nil, err
+			}
+			views = append(views, electionView(e))
+		}
+		return views, nil
+	}
+	for l, err := range cl.Locks(ctx, o) {
+		if err != nil {
+			return nil, err
+		}
+		views = append(views, lockView(l))
+	}
+	return views, nil
+}
+
+// orZero returns *p, or the zero value if p is nil, as it is for a null in a response.
+func orZero[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}

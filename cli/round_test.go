@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+)
+
+func TestRound_NotRunHere_DescribesOutcome(t *testing.T) {
+	const mine = "2026-12-22T03:00"
+	three, clock := 3, func(at time.Time) string { return at.Format("15:04") }
+	last := func(name, state string, exit *int) api.Round {
+		return api.Round{Name: name, State: state, Exit: exit, Owner: "web-0:4711",
+			BeganAt: time.Date(2026, 12, 22, 3, 0, 0, 0, time.UTC), Took: api.Milliseconds(12 * time.Minute / time.Millisecond)}
+	}
+	for _, c := range []struct {
+		err    error
+		latest api.Round
+		noWait bool
+		text   string
+		code   int
+	}{
+		{client.ErrRoundDone, last(mine, "done", new(0)), false, "is done (web-0, 03:12)", ExitOK},
+		{client.ErrRoundDone, last("2026-12-23T03:00", "running", nil), false, "is done", ExitOK},
+		{client.ErrRoundFailed, last(mine, "failed", &three), false, "failed on web-0 (exit code 3), and is not run again", ExitHeld},
+		{client.ErrRoundFailed, last(mine, "lost", nil), false, "was begun on web-0, and did not end", ExitHeld},
+		{client.ErrRoundFailed, api.Round{}, false, "has failed, and is not run again", ExitHeld},
+		{client.ErrHeld, last(mine, "running", nil), false, "still runs on web-0; the next round is due", ExitHeld},
+		{client.ErrHeld, last(mine, "running", nil), true, "runs on web-0", ExitHeld},
+		{client.ErrHeld, last("2026-12-21T03:00", "running", nil), false, "is left out: web-0 still works on 2026-12-21T03:00", ExitHeld},
+		{client.ErrHeld, last("2026-12-21T03:00", "done", new(0)), false, "is left out: the lock is taken", ExitHeld},
+		{client.ErrHeld, last(mine, "done", new(0)), false, "is done (web-0, 03:12)", ExitOK}, // finished just as the wait expired
+		{client.ErrUnavailable, api.Round{}, false, "was not run from here", ExitFailed},
+	} {
+		r := &runCommand{NoWait: c.noWait, round: scheduledRound{name: mine}}
+		if text, code := r.describeRoundOutcome(c.err, &c.latest, clock); text != c.text || code != c.code {
+			t.Errorf("%v, %s: %q and %d, want %q and %d", c.err, c.latest.State, text, code, c.text, c.code)
+		}
+	}
+}
+
+func TestOwnerHost_StripsPID(t *testing.T) {
+	for owner, want := range map[string]string{"web-0:4711": "web-0", "nightly report": "nightly report", "a:b": "a:b", ":1": ":1",
+		"red\x1b": "red\uFFFD"} {
+		if got := ownerHost(owner); got != want {
+			t.Errorf("%q: %q", owner, got)
+		}
+	}
+}
+
+func TestProgress_RoundWaitsForQuorum_ReportsOnce(t *testing.T) {
+	log := newOutputBuffer()
+	m := newProgressReporter(&invocation{name: "sidelock run", stderr: log}, func(error) { t.Error("given up") })
+	m.sidecarTimeout = time.Hour
+	m.setWaitDeadline("02:59")
+	for range 3 {
+		m.reportFailure(&client.Error{Status: 503, Code: api.NoQuorum})
+	}
+	m.reportFailure(errors.New("no sidecar answers"))
+	m.out.flush()
+	want := "sidelock run: no majority: waits until 02:59\nsidelock run: no sidecar answers; waits until 02:59\n"
+	if got := log.String(); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// oncePerArgs returns the arguments for a daily job whose round started in the current hour, so that the next round
+// is far away whenever the test runs.
+func oncePerArgs(more ...string) []string {
+	return append([]string{"run", "--lock", "nightly", "--once-per", fmt.Sprintf("0 %d * * *", time.Now().Hour())}, more...)
+}
+
+func TestRunOncePer_Granted_SendsRoundAndExitCode(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, oncePerArgs("--attempts", "2", "--", "sh", "-c", `echo "round $SIDELOCK_ROUND"; exit 3`)...)
+	h := s.nextStream(t)
+	name := h.form.Get("round")
+	if _, err := time.Parse("2006-01-02T15:04", name); err != nil || h.form.Get("attempts") != "2" || h.form.Get("next") == "" {
+		t.Errorf("%v, %v", err, h.form)
+	}
+	h.grantLock(17, longTTL, longTTL)
+	d := s.nextRelease(t)
+	if got := d.form.Get("exit"); got != "3" || d.form.Has("unused") {
+		t.Errorf("released with %v", d.form)
+	}
+	close(d.proceed)
+	if code := p.awaitExit(); code != 3 || !strings.Contains(p.out.String(), "round "+name+"\n") {
+		t.Errorf("exit code %d, %q", code, p.out)
+	}
+}
+
+// The job must survive a restart of its sidecar.
+func TestRunOncePer_NoTTLFlag_UsesLongTTL(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	for flags, want := range map[string]string{"0 0 * * *": "5m0s", "*/20 * * * *": "2m0s", "* * * * *": "15s"} {
+		startSidelock(t, s, "run", "--lock", "nightly", "--once-per", flags, "--", "sh", "-c", ":")
+		if got := s.nextStream(t).form.Get("ttl"); got != want {
+			t.Errorf("--once-per %s: TTL %s, want %s", flags, got, want)
+		}
+	}
+}
+
+func TestRunOncePer_DoneByAnother_ExitsWithZero(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, append(oncePerArgs(), shellArgs("echo ran")...)...)
+	h := s.nextStream(t)
+	h.send(`{"code":"round_done","title":"Round is done","status":409}`)
+	p.wantExit(0)
+	want := "sidelock run: nightly: " + h.form.Get("round") + " is done\n"
+	if p.log.String() != want || strings.Contains(p.out.String(), "pid") {
+		t.Errorf("got %q, want %q; output %q", p.log, want, p.out)
+	}
+}
+
+// A job may handle SIGTERM by exiting with 0 even though its work is only half done.
+func TestRunOncePer_LostWhileJobRuns_OmitsExitCode(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, oncePerArgs("--", "sh", "-c", "trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)
+	h := s.nextStream(t)
+	h.grantLock(17, 5*time.Minute, 5*time.Minute)
+	p.out.await(t, "ready")
+	h.send(`{"event":"lost","reason":"forced","why":"stuck"}`)
+	d := s.nextRelease(t)
+	if d.form.Has("exit") {
+		t.Errorf("released with %v", d.form)
+	}
+	close(d.proceed)
+	p.wantExit(ExitLost)
+}
+
+func TestRunOncePer_SignalDuringOutage_CancelsRelease(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, oncePerArgs("--", "sh", "-c", "exit 0")...)
+	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	s.nextRelease(t) // never gets a response
+	p.signal(syscall.SIGTERM)
+	p.wantExit(0)
+	mustContain(t, p.log.String(), "the group was not told that")
+}

@@ -1,0 +1,59 @@
+//go:build unix
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// permanentGrant is a grant that is never lost.
+type permanentGrant struct{}
+
+var _ grant = permanentGrant{}
+
+func (permanentGrant) Context() context.Context      { return context.Background() }
+func (permanentGrant) UntilDeadline() time.Duration  { return time.Hour }
+func (permanentGrant) Token() uint64                 { return 17 }
+func (permanentGrant) Release(context.Context) error { return nil }
+
+// The warning must come early. By the time the command has to be terminated, it is too late to start it differently.
+func TestSupervisor_CommandOfOtherUser_WarnsEarly(t *testing.T) {
+	t.Parallel()
+	printed := make(chan string, 10)
+	g := supervisor{c: &invocation{}, held: permanentGrant{}, printf: func(format string, args ...any) {
+		printed <- fmt.Sprintf(format, args...)
+		runtime.Goexit() // there is no command to supervise
+	}}
+	ch := &childProcess{pgid: 1 << 30, sendSignal: func(int, syscall.Signal) error { return syscall.EPERM }}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		g.supervise(ch, "sudo")
+	}()
+	select {
+	case line := <-printed:
+		mustContain(t, line, "sudo, or something that it has started, runs as another user", "run sidelock under sudo")
+	case <-time.After(testTimeout):
+		t.Fatal("nothing was said")
+	}
+	<-done
+	g.printf = t.Errorf
+	g.checkPermission(ch, "said again: sudo")
+}
+
+func TestSupervisor_SignalBeforeStart_StartsNothing(t *testing.T) {
+	signals := make(chan os.Signal, 1)
+	signals <- syscall.SIGTERM
+	g := supervisor{c: &invocation{signals: signals}, held: permanentGrant{}, printf: t.Errorf}
+	v, err := g.run(resolvedCommand{path: "/bin/sh", args: []string{"sh", "-c", "exit 7"}}, nil)
+	if exit, ok := errors.AsType[*exitError](err); !ok || exit.code != ExitSignal+int(syscall.SIGTERM) || v.started {
+		t.Errorf("%+v, %v", v, err)
+	}
+}

@@ -1,0 +1,473 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// pendingLock is an acquire that is running in the background.
+type pendingLock struct {
+	cancel context.CancelCauseFunc
+	lock   *Lock
+	err    error
+	done   chan struct{}
+}
+
+func startAcquire(f func(context.Context) (*Lock, error)) *pendingLock {
+	a := &pendingLock{done: make(chan struct{})}
+	var ctx context.Context
+	ctx, a.cancel = context.WithCancelCause(background)
+	go func() {
+		defer close(a.done)
+		a.lock, a.err = f(ctx)
+	}()
+	return a
+}
+
+func (s *fakeSidecar) startLock(c *Client, o LockOptions) *pendingLock {
+	return startAcquire(func(ctx context.Context) (*Lock, error) { return c.Lock(ctx, "nightly", o) })
+}
+
+func (s *fakeSidecar) startTryLock(c *Client, o LockOptions) *pendingLock {
+	return startAcquire(func(ctx context.Context) (*Lock, error) { return c.TryLock(ctx, "nightly", o) })
+}
+
+// result returns the result of the acquire, and fails the test if it is still blocked.
+func (a *pendingLock) result(t *testing.T) (*Lock, error) {
+	t.Helper()
+	synctest.Wait()
+	select {
+	case <-a.done:
+		return a.lock, a.err
+	default:
+		t.Fatal("the call still waits")
+		return nil, nil
+	}
+}
+
+func (a *pendingLock) wantBlocked(t *testing.T) {
+	t.Helper()
+	synctest.Wait()
+	select {
+	case <-a.done:
+		t.Fatalf("the call returned %v, %v", a.lock, a.err)
+	default:
+	}
+}
+
+func TestOnQueued_PositionChanges_IsCalledOncePerChange(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		var got []int
+		a := s.startLock(s.newClient(), LockOptions{OnQueued: func(p int) { got = append(got, p) }})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		for _, p := range []int{3, 3, 2, 2, 1} {
+			stream.sendQueued(p)
+			time.Sleep(5 * time.Second)
+		}
+		a.wantBlocked(t)
+		stream.sendHeld(9, 15000)
+		h, err := a.result(t)
+		if err != nil || fmt.Sprint(got) != "[3 2 1]" || h.Token() != 9 {
+			t.Errorf("%v, %v, positions %v", h, err, got)
+		}
+		s.releaseLock(h)
+	})
+}
+
+func TestLock_CanceledInQueue_LeavesQueue(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		stream.sendQueued(1)
+		cause := errors.New("no longer wanted")
+		a.cancel(cause)
+		if _, err := a.result(t); !errors.Is(err, cause) {
+			t.Errorf("%v", err)
+		}
+		if !stream.isClosed() {
+			t.Error("it still stands in line")
+		}
+		s.expectNoRequest()
+	})
+}
+
+// A request on a connection that broke may have been granted.
+func TestLock_CanceledAfterDisconnect_ReleasesPossibleGrant(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		stream.sendQueued(1)
+		stream.abort()
+		again := s.expect("POST /v1/locks/nightly/hold")
+		a.cancel(nil)
+		if del := s.expect("DELETE /v1/locks/nightly"); del.lease != stream.lease {
+			t.Error("another lease is given back")
+		} else {
+			del.reject(410, "lease_ended", `"reason":"disconnected"`)
+		}
+		if _, err := a.result(t); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnavailable) {
+			t.Errorf("%v: want both why it ended and what it had met with", err)
+		}
+		if !again.isClosed() {
+			t.Error("the request goes on")
+		}
+		s.expectNoRequest()
+	})
+}
+
+func TestLock_StreamBreaksInQueue_RetriesWithSameLease(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{Limit: 3})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		if f := stream.form; f.Has("wait") || f.Get("limit") != "3" {
+			t.Errorf("asked with %v", f)
+		}
+		stream.sendQueued(2)
+		time.Sleep(4 * time.Second)
+		stream.abort()
+		again := s.expect("POST /v1/locks/nightly/hold")
+		if again.lease != stream.lease {
+			t.Error("another lease: the place in line is lost")
+		}
+		a.wantBlocked(t)
+		again.sendHeld(9, 15000)
+		h, err := a.result(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.releaseLock(h)
+	})
+}
+
+func TestLock_LeaseExpiresInQueue_RetriesWithNewLease(t *testing.T) {
+	for name, end := range map[string]func(*fakeSidecar, *fakeRequest){
+		"resumption answered 410": func(s *fakeSidecar, c *fakeRequest) {
+			c.abort()
+			s.expect("POST /v1/locks/nightly/hold").reject(410, "lease_ended", `"reason":"expired"`)
+		},
+		"stream said so": func(_ *fakeSidecar, c *fakeRequest) {
+			c.sendLines(`{"event":"lost","reason":"expired"}`)
+			c.finish()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+				a := s.startLock(s.newClient(), LockOptions{})
+				stream := s.expect("POST /v1/locks/nightly/hold")
+				stream.sendQueued(2)
+				end(s, stream)
+				again := s.expect("POST /v1/locks/nightly/hold")
+				if again.lease == stream.lease {
+					t.Error("the same lease again")
+				}
+				again.sendHeld(9, 15000)
+				h, err := a.result(t)
+				if err != nil || h.lease != again.lease {
+					t.Fatal(err)
+				}
+				s.releaseLock(h)
+			})
+		})
+	}
+}
+
+func TestTryLock_Held_ReturnsErrHeld(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startTryLock(s.newClient(), LockOptions{Limit: NoLimit})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		if f := stream.form; f.Get("wait") != "0s" || f.Get("mode") != "shared" {
+			t.Errorf("asked with %v", f)
+		}
+		stream.reject(423, "lock_held", `"queue_length":1,"holders":[{"owner":"web-1","token":41,"held_ms":8200}]`)
+		_, err := a.result(t)
+		var refused *Error
+		if !errors.Is(err, ErrHeld) || !errors.As(err, &refused) || refused.Holders[0].Token != 41 ||
+			refused.Holders[0].HeldFor != 8200*time.Millisecond {
+			t.Errorf("%v", err)
+		}
+		s.expectNoRequest()
+	})
+}
+
+func TestTryLock_Outage_GivesUp(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		s.down.Store(true)
+		a := s.startTryLock(s.newClient(WithRetryFor(5*time.Second)), LockOptions{})
+		time.Sleep(4 * time.Second)
+		a.wantBlocked(t)
+		time.Sleep(4 * time.Second)
+		if _, err := a.result(t); !errors.Is(err, ErrUnavailable) || !errors.Is(err, errRefused) {
+			t.Errorf("%v", err)
+		}
+	})
+}
+
+// With a slow disk, each grant may arrive after its TTL.
+func TestTryLock_EachLeaseExpires_GivesUp(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		began := time.Now()
+		a := s.startTryLock(s.newClient(), LockOptions{})
+		for time.Since(began) < defaultRetryTimeout {
+			stream := s.expect("POST /v1/locks/nightly/hold")
+			time.Sleep(1500 * time.Millisecond)
+			stream.sendLines(`{"event":"lost","reason":"expired"}`)
+		}
+		if _, err := a.result(t); !errors.Is(err, ErrLost) {
+			t.Errorf("%v", err)
+		}
+		s.expectNoRequest()
+	})
+}
+
+func TestTryLock_LongRetryAfter_GivesUpInTime(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		began := time.Now()
+		a := s.startTryLock(s.newClient(), LockOptions{})
+		s.expect("POST /v1/locks/nightly/hold").respond(503, `{"code":"draining"}`, "Retry-After", "30")
+		s.expect("POST /v1/locks/nightly/hold").reject(503, "draining")
+		if _, err := a.result(t); !errors.Is(err, ErrUnavailable) || time.Since(began) != defaultRetryTimeout {
+			t.Errorf("after %s: %v", time.Since(began), err)
+		}
+	})
+}
+
+// This test verifies the advice in docs/go-client.md for surviving a sidecar restart.
+func TestTryLock_LongRetryTimeout_OutlastsDraining(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		began := time.Now()
+		a := s.startTryLock(s.newClient(WithRetryFor(time.Minute)), LockOptions{})
+		for time.Since(began) < 25*time.Second {
+			s.expect("POST /v1/locks/nightly/hold").reject(503, "draining")
+		}
+		s.expect("POST /v1/locks/nightly/hold").sendHeld(7, 15000)
+		l, err := a.result(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.releaseLock(l)
+	})
+}
+
+func TestTryLock_SidecarHangs_GivesUp(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		began := time.Now()
+		a := s.startTryLock(s.newClient(), LockOptions{})
+		hung := s.expect("POST /v1/locks/nightly/hold")
+		<-a.done
+		if took := time.Since(began); !errors.Is(a.err, ErrUnavailable) || took > responseTimeout+time.Second || !hung.isClosed() {
+			t.Errorf("after %s: %v", took, a.err)
+		}
+		s.expect("DELETE /v1/locks/nightly").respondReleased() // the lock may have been granted
+	})
+}
+
+func TestLock_TimeoutInQueue_ReturnsErrHeld(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		ctx, cancel := context.WithTimeout(background, 10*time.Second)
+		defer cancel()
+		a := startAcquire(func(context.Context) (*Lock, error) { return s.newClient().Lock(ctx, "nightly", LockOptions{}) })
+		s.expect("POST /v1/locks/nightly/hold").sendQueued(2)
+		<-ctx.Done()
+		if _, err := a.result(t); !errors.Is(err, ErrHeld) || !errors.Is(err, context.DeadlineExceeded) ||
+			!strings.Contains(err.Error(), "number 2 in line") {
+			t.Errorf("%v", err)
+		}
+		s.expectNoRequest()
+	})
+}
+
+func TestLock_CanceledWithSidecarDown_ReturnsErrUnavailable(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		s.down.Store(true)
+		a := s.startLock(s.newClient(), LockOptions{})
+		time.Sleep(10 * time.Second)
+		a.wantBlocked(t)
+		a.cancel(nil)
+		if _, err := a.result(t); !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrHeld) {
+			t.Errorf("%v", err)
+		}
+	})
+}
+
+func TestLock_LeaseReleasedInQueue_DoesNotRetry(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		stream.sendQueued(1)
+		stream.sendLines(`{"event":"lost","reason":"released"}`)
+		var refused *Error
+		if _, err := a.result(t); !errors.As(err, &refused) || refused.Reason != reasonReleased {
+			t.Errorf("%v", err)
+		}
+		s.expectNoRequest()
+	})
+}
+
+func TestLock_RetryAfter_IsHonored(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{})
+		began := time.Now()
+		s.expect("POST /v1/locks/nightly/hold").respond(429, `{"code":"sidecar_full"}`, "Retry-After", "7")
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		if took := time.Since(began); took < 7*time.Second || took > 9*time.Second {
+			t.Errorf("asked again after %s", took)
+		}
+		stream.sendHeld(9, 15000)
+		h, _ := a.result(t)
+		s.releaseLock(h)
+	})
+}
+
+// A job that starts during an outage must not shift the time at which the next round becomes overdue.
+func TestLock_RoundAfterOutage_KeepsNextDueTime(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{Round: "mon", Next: 24 * time.Hour})
+		due := time.Now().Add(24 * time.Hour)
+		for range 200 {
+			s.expect("POST /v1/locks/nightly/hold").reject(503, "no_quorum")
+		}
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		next, err := time.ParseDuration(stream.form.Get("next"))
+		if late := time.Now().Add(next).Sub(due); err != nil || late.Abs() > time.Second {
+			t.Errorf("%v: the next round is due %s late", err, late)
+		}
+		stream.sendHeld(9, 15000)
+		h, _ := a.result(t)
+		s.releaseLock(h)
+	})
+}
+
+func TestLock_FinalRejection_IsNotRetried(t *testing.T) {
+	for code, status := range map[string]int{
+		"invalid_ttl": 400, "forbidden": 403, "not_found": 404, "lease_mismatch": 422, "internal": 500, "body_too_large": 413,
+	} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			a := s.startLock(s.newClient(), LockOptions{})
+			s.expect("POST /v1/locks/nightly/hold").reject(status, code)
+			var refused *Error
+			if _, err := a.result(t); !errors.As(err, &refused) || refused.Code != code || refused.Status != status {
+				t.Errorf("%v", err)
+			}
+			s.expectNoRequest()
+		})
+	}
+}
+
+func TestLock_InvalidGrant_FailsWithoutRetry(t *testing.T) {
+	for name, answer := range map[string]func(*fakeRequest){
+		"no token": func(c *fakeRequest) { c.sendLines(`{"event":"held","lease":"x","ttl_ms":1,"valid_for_ms":1}`) },
+		"valid beyond its TTL": func(c *fakeRequest) {
+			c.sendLines(`{"event":"held","lease":"` + c.lease + `","token":7,"ttl_ms":1,"valid_for_ms":2}`)
+		},
+		"another lease": func(c *fakeRequest) {
+			c.sendLines(`{"event":"held","lease":"x","token":7,"ttl_ms":15000,"valid_for_ms":15000}`)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+				a := s.startLock(s.newClient(), LockOptions{})
+				answer(s.expect("POST /v1/locks/nightly/hold"))
+				if _, err := a.result(t); !errors.Is(err, ErrNotSidelock) {
+					t.Errorf("%v", err)
+				}
+				s.expect("DELETE /v1/locks/nightly").respondReleased()
+				s.expectNoRequest()
+			})
+		})
+	}
+}
+
+func TestLock_ErrorFromOtherServer_FailsWithoutRetry(t *testing.T) {
+	for status, header := range map[int][]string{
+		404: {"Content-Type", "text/html"}, 423: {"Content-Type", "application/json"}, 307: {"Location", "http://elsewhere/"},
+		418: {"Content-Type", "text/plain"},
+	} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			s.server.Handler = untilTestDone(s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set(header[0], header[1])
+				w.WriteHeader(status)
+				_, _ = io.WriteString(w, `{"code":"lock_held"}`)
+			}))
+			if _, err := s.newClient().Lock(background, "nightly", LockOptions{}); !errors.Is(err, ErrNotSidelock) {
+				t.Errorf("%v", err)
+			}
+		})
+	}
+}
+
+func TestLock_UnknownEventsAndFields_AreIgnored(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{})
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		stream.sendLines(`{"event":"weather","sun":true}`, "")
+		stream.sendLines(`{"event":"queued","position":1,"lease":"x","ahead":["web-1"]}`)
+		stream.sendHeld(9, 15000)
+		h, err := a.result(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.releaseLock(h)
+	})
+}
+
+func TestLock_InvalidNameOrOptions_SendsNoRequest(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		c := s.newClient()
+		for _, tc := range []struct {
+			name string
+			o    LockOptions
+			code string
+		}{
+			{"", LockOptions{}, "invalid_name"}, {"a/b", LockOptions{}, "invalid_name"},
+			{"..", LockOptions{}, "invalid_name"}, {"a b", LockOptions{}, "invalid_name"},
+			{"a", LockOptions{Grace: 8 * time.Second}, "invalid_ttl"},
+			{"a", LockOptions{Grace: -1}, "invalid_ttl"},
+		} {
+			_, err := c.Lock(background, tc.name, tc.o)
+			var refused *Error
+			if !errors.Is(err, ErrInvalid) || !errors.As(err, &refused) || refused.Code != tc.code {
+				t.Errorf("%q %+v: %v", tc.name, tc.o, err)
+			}
+		}
+		s.expectNoRequest()
+	})
+}
+
+func TestDuration_WithoutUnit_ErrorSuggestsSeconds(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		c := s.newClient()
+		s.down.Store(true)
+		for name, ask := range map[string]func() error{
+			"the TTL of a lock":     func() error { _, err := c.TryLock(background, "a", LockOptions{TTL: 60}); return err },
+			"Grace":                 func() error { _, err := c.TryLock(background, "a", LockOptions{Grace: 60}); return err },
+			"Next":                  func() error { _, err := c.TryLock(background, "a", LockOptions{Next: 60}); return err },
+			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", HoldOptions{TTL: 60}); return err },
+			"WithRetryFor":          func() error { _, err := New("", WithRetryFor(60)); return err },
+		} {
+			if err := ask(); err == nil || !strings.Contains(err.Error(), " is 60ns; 60*time.Second?") {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+func TestLock_ContextAlreadyCanceled_SendsNoRequest(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		ctx, cancel := context.WithCancel(background)
+		cancel()
+		c := s.newClient()
+		_, err := c.Lock(ctx, "nightly", LockOptions{})
+		_, err2 := c.TryLock(ctx, "nightly", LockOptions{})
+		if !errors.Is(err, context.Canceled) || !errors.Is(err2, context.Canceled) {
+			t.Errorf("%v, %v", err, err2)
+		}
+		s.expectNoRequest()
+	})
+}

@@ -1,0 +1,82 @@
+package client
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+)
+
+// WithAPIKey sends an API key with every request. A sidecar started with --api-access-file requires one. The key is
+// sent to whichever address the client is configured with, so over plain HTTP to another machine it is visible to
+// anyone on the network path.
+func WithAPIKey(key string) Option {
+	key = strings.TrimSpace(key) // keys read from a file usually have a trailing newline
+	return func(c *Client) {
+		c.optionErr = errors.Join(c.optionErr, validateAPIKey(key))
+		c.key = func() (string, error) { return key, nil }
+	}
+}
+
+// WithAPIKeyFile is like [WithAPIKey] but reads the key from a file, which must contain only the key and optional
+// surrounding white space. The file is reread for every request, so the key can be rotated while the program is
+// running. Locks acquired with the old key remain held under the new one.
+func WithAPIKeyFile(path string) Option {
+	return func(c *Client) {
+		c.key = func() (string, error) { return readAPIKey(path) }
+		_, err := c.key()
+		c.optionErr = errors.Join(c.optionErr, err)
+	}
+}
+
+// WithCA verifies the sidecar's certificate against the given PEM-encoded CA certificates instead of the system
+// roots. It requires an https:// address. For any other TLS configuration, use [WithTransport].
+func WithCA(pem []byte) Option {
+	return func(c *Client) {
+		pool := x509.NewCertPool()
+		if !pool.AppendCertsFromPEM(pem) {
+			c.optionErr = errors.Join(c.optionErr, errors.New("there is no CA certificate in PEM"))
+			return
+		}
+		c.tls = &tls.Config{RootCAs: pool}
+	}
+}
+
+// apiKeyPattern matches a valid bearer token.
+var apiKeyPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
+
+func validateAPIKey(key string) error {
+	if !apiKeyPattern.MatchString(key) {
+		// The key is a secret, so leave it out of the error.
+		return errors.New("the API key is empty, or has characters that no API key has")
+	}
+	return nil
+}
+
+func readAPIKey(path string) (string, error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("the API key cannot be read: %w", err)
+	}
+	key := strings.TrimSpace(string(raw))
+	if len(raw) > maxKeyFileBytes || validateAPIKey(key) != nil {
+		return "", fmt.Errorf("%s must have one API key in it, and nothing else", path)
+	}
+	return key, nil
+}
+
+func (c *Client) setAuthHeader(req *http.Request) error {
+	if c.key == nil {
+		return nil
+	}
+	key, err := c.key()
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+key)
+	return nil
+}

@@ -1,0 +1,120 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// balancer chooses the sidecar that a client connects to. If the host name resolves to several addresses, each is a
+// sidecar. The client sticks to one, initially chosen at random, and fails over to the next when that one is
+// unreachable, overloaded, draining or partitioned from its cluster.
+type balancer struct {
+	net.Dialer
+	transport  http.Transport
+	socket     string // path of the Unix socket, if any
+	lookupHost func(ctx context.Context, host string) ([]string, error)
+	addrs      atomic.Pointer[[]string] // resolved addresses, current one first; empty if unknown
+}
+
+// newBalancer returns a balancer that dials the given Unix socket, or TCP if socket is empty.
+//
+// Its transport uses only HTTP/1.1, so that each pipeline has its own connection and the sidecar notices immediately
+// when it closes. The transport ignores proxy environment variables, because a sidecar releases a lock when its
+// connection closes, and an HTTP proxy may close connections at any time.
+func newBalancer(socket string) *balancer {
+	lb := &balancer{socket: socket, lookupHost: net.DefaultResolver.LookupHost}
+	lb.addrs.Store(new([]string))
+	lb.Timeout = dialTimeout
+	lb.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: tcpKeepAliveInterval, Interval: tcpKeepAliveInterval, Count: 3}
+	lb.transport = http.Transport{
+		DialContext:            lb.dial,
+		TLSHandshakeTimeout:    dialTimeout,
+		DisableCompression:     true, // compression may delay streamed lines
+		MaxIdleConnsPerHost:    16,
+		IdleConnTimeout:        90 * time.Second, // shorter than the sidecar's idle timeout
+		MaxResponseHeaderBytes: maxHeaderBytes,
+	}
+	return lb
+}
+
+// dial returns the first successful connection to any of the host's addresses. It starts dialing the next address
+// when an attempt fails or has not connected within dialFallbackTimeout.
+func (lb *balancer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if lb.socket != "" {
+		return lb.DialContext(ctx, "unix", lb.socket)
+	}
+	host, port, _ := net.SplitHostPort(address) // net/http always includes the port
+	addresses, err := lb.resolve(ctx, host)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	conns, failures := make(chan net.Conn), make(chan error, len(addresses))
+	for i, failed := 0, 0; failed < len(addresses); i++ {
+		if i < len(addresses) {
+			go func() {
+				conn, err := lb.DialContext(ctx, network, net.JoinHostPort(addresses[i], port))
+				if err != nil {
+					failures <- err
+					return
+				}
+				select {
+				case conns <- conn:
+				case <-ctx.Done():
+					conn.Close()
+					failures <- ctx.Err()
+				}
+			}()
+		}
+		select {
+		case conn := <-conns:
+			return conn, nil
+		case failure := <-failures:
+			failed++
+			err = cmp.Or(err, failure)
+		case <-time.After(dialFallbackTimeout):
+		}
+		lb.rotate(lb.addrs.Load())
+	}
+	lb.addrs.Store(new([]string)) // allow the next lookup more time
+	return nil, err
+}
+
+// resolve returns the addresses of host: new ones first, in random order, followed by known ones in their existing
+// order. If the lookup fails, it returns the known addresses along with the error.
+func (lb *balancer) resolve(ctx context.Context, host string) ([]string, error) {
+	if host == "localhost" { // without /etc/hosts, a lookup would query DNS
+		return []string{"127.0.0.1", "::1"}, nil
+	}
+	known, timeout := lb.addrs.Load(), dialFallbackTimeout
+	if len(*known) == 0 {
+		timeout = 3 * dialTimeout // resolvers try the second DNS server after 5 s
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	found, err := lb.lookupHost(ctx, host)
+	if err != nil {
+		return *known, err
+	}
+	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
+	slices.SortStableFunc(found, func(a, b string) int { return slices.Index(*known, a) - slices.Index(*known, b) })
+	if !slices.Equal(found, *known) {
+		lb.addrs.Store(&found)
+	}
+	return found, nil
+}
+
+// rotate moves on to the next sidecar and closes idle connections to the previous one. addrs is the address order
+// that the caller used. If the order has changed since then, rotate does nothing.
+func (lb *balancer) rotate(addrs *[]string) {
+	if len(*addrs) > 0 {
+		next := slices.Concat((*addrs)[1:], (*addrs)[:1])
+		if lb.addrs.CompareAndSwap(addrs, &next) {
+			lb.transport.CloseIdleConnections()
+		}
+	}
+}

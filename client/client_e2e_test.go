@@ -1,0 +1,417 @@
+//go:build e2e
+
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// newNodeClient returns a client for a real sidecar.
+func newNodeClient(t *testing.T, n *chaos.Node, options ...Option) *Client {
+	t.Helper()
+	c, err := New("http://"+n.API, options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func TestLock_SidecarRestarts_StaysHeld(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	for name, stop := range map[string]func(*chaos.Node){
+		"killed":  (*chaos.Node).Kill,
+		"stopped": func(n *chaos.Node) { n.Terminate(); n.Wait() },
+	} {
+		n := g.Leader()
+		lock := "outlives-" + name
+		h := mustHold(t, newNodeClient(t, n), lock, LockOptions{TTL: 15 * time.Second})
+		stop(n)
+		n.Start()
+		n.AwaitReady()
+		chaos.Until(t, 10*time.Second, "the hold to be resumed", func() error {
+			if v := h.validFor(); v < 13*time.Second {
+				return fmt.Errorf("valid for %s, %v", v, context.Cause(h.Context()))
+			}
+			return nil
+		})
+		state, err := getLock(t.Context(), newNodeClient(t, g.Others(n)[0]), lock)
+		if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != h.Token() {
+			t.Errorf("%s: %+v, %v; want token %d", name, state, err, h.Token())
+		}
+		mustRelease(t, h)
+		var past api.History
+		err = newNodeClient(t, n).Call(t.Context(), http.MethodGet, "/v1/locks/"+lock+"/history", nil, &past)
+		if err != nil || len(past.Events) == 0 || past.Events[len(past.Events)-1].Event != "released" {
+			t.Errorf("%s: %+v, %v", name, past, err)
+		}
+	}
+}
+
+func TestLock_ForceReleased_CancelsContext(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	c := newNodeClient(t, n)
+	h := mustHold(t, c, "nightly", LockOptions{TTL: time.Minute, Owner: "web-0"})
+	path := fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token())
+	if err := c.Call(t.Context(), http.MethodDelete, path, url.Values{"reason": {"stuck"}}, new(api.Forced)); !errors.Is(err,
+		ErrForbidden) {
+		t.Errorf("for anybody: %v", err)
+	}
+	if _, err := forceRelease(t, n, "nightly", h.Token()+1); !errors.Is(err, ErrStaleToken) {
+		t.Errorf("another token: %v", err)
+	}
+	forced, err := forceRelease(t, n, "nightly", h.Token())
+	if err != nil || forced.Owner != "web-0" || forced.Token != h.Token() || forced.FreeIn < 50_000 {
+		t.Fatalf("%+v, %v", forced, err)
+	}
+	<-h.Context().Done()
+	var lost *LostError
+	if err := context.Cause(h.Context()); !errors.As(err, &lost) || lost.Reason != reasonForced || lost.Why != "stuck" {
+		t.Errorf("%v", err)
+	}
+	// The former holder's work may still be stopping.
+	if _, err := c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrHeld) {
+		t.Errorf("somebody else has it already: %v", err)
+	}
+	if err := h.Release(t.Context()); !errors.Is(err, ErrLost) {
+		t.Errorf("release: %v", err)
+	}
+	l, err := c.TryLock(t.Context(), "nightly", LockOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// forceRelease force-releases a grant through the admin socket.
+func forceRelease(t *testing.T, n *chaos.Node, lock string, token uint64) (forced api.Forced, err error) {
+	t.Helper()
+	admin, err := New("unix://" + filepath.Join(n.Dir, "admin.sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer admin.Close()
+	path := fmt.Sprintf("/v1/locks/%s/holders/%d", lock, token)
+	err = admin.Call(t.Context(), http.MethodDelete, path, url.Values{"reason": {"stuck"}}, &forced)
+	return forced, err
+}
+
+// The session's sidecar restarts, and then one of the session's two locks is force-released.
+func TestSession_SidecarRestarts_KeepsLocks(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	n := g.Leader()
+	session := newNodeClient(t, n).NewSession(t.Context())
+	var locks []*Lock
+	for _, name := range []string{"disk-a", "disk-b"} {
+		l, err := session.Lock(t.Context(), name, LockOptions{TTL: 9 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		locks = append(locks, l)
+	}
+	n.Kill()
+	n.Start()
+	n.AwaitReady()
+	other := newNodeClient(t, g.Others(n)[0])
+	for _, l := range locks {
+		chaos.Until(t, 9*time.Second, "the lock to be resumed", func() error {
+			if v := l.validFor(); v < 7*time.Second {
+				return fmt.Errorf("valid for %s, %v", v, context.Cause(l.Context()))
+			}
+			return nil
+		})
+		state, err := getLock(t.Context(), other, l.Name())
+		if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != l.Token() {
+			t.Fatalf("%s: %+v, %v", l, state, err)
+		}
+	}
+	if _, err := forceRelease(t, n, "disk-a", locks[0].Token()); err != nil {
+		t.Fatal(err)
+	}
+	<-session.Context().Done()
+	<-locks[1].Context().Done()
+	var lost *LostError
+	if err := context.Cause(locks[1].Context()); !errors.As(err, &lost) || lost.Reason != reasonForced || lost.Name != "disk-a" {
+		t.Errorf("the other lock: %v", err)
+	}
+	if err := session.Release(t.Context()); !errors.Is(err, ErrLost) {
+		t.Errorf("release: %v", err)
+	}
+	for _, l := range locks {
+		next, err := other.TryLock(t.Context(), l.Name(), LockOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustRelease(t, next)
+	}
+}
+
+func TestLock_Contended_IsExclusiveWithIncreasingTokens(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	var inside sync.Mutex
+	var tokens []uint64
+	var wg sync.WaitGroup
+	for i := range 9 {
+		c := newNodeClient(t, g.Nodes[i%3])
+		wg.Go(func() {
+			h, err := c.Lock(t.Context(), "turns", LockOptions{TTL: 5 * time.Second})
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			if !inside.TryLock() {
+				t.Error("two at once")
+				return
+			}
+			tokens = append(tokens, h.Token())
+			inside.Unlock()
+			mustRelease(t, h)
+		})
+	}
+	wg.Wait()
+	for i := range tokens {
+		if i > 0 && tokens[i] <= tokens[i-1] {
+			t.Errorf("tokens do not rise: %v", tokens)
+		}
+	}
+	if len(tokens) != 9 {
+		t.Errorf("%d turns", len(tokens))
+	}
+}
+
+// The holder's sidecar loses contact with the quorum, and the other nodes later continue.
+func TestLock_QuorumLost_CancelsBeforeNextGrant(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	n := g.Others(g.Leader())[0]
+	others := g.Others(n)
+	jeopardy := make(chan string, 100)
+	h := mustHold(t, newNodeClient(t, n), "cut", LockOptions{TTL: 4 * time.Second, OnJeopardy: func(_ time.Duration, reason string) {
+		jeopardy <- reason
+	}})
+	// The holder's sidecar keeps running but cannot reach any other node.
+	for _, o := range others {
+		o.Pause()
+	}
+	select {
+	case <-jeopardy:
+	case <-h.Context().Done():
+		t.Error("lost without a warning")
+	}
+	<-h.Context().Done()
+	ended := time.Now()
+	if err := context.Cause(h.Context()); !errors.Is(err, ErrLost) {
+		t.Errorf("%v", err)
+	}
+	for _, o := range others {
+		o.Resume()
+	}
+	released := make(chan error, 1)
+	go func() { released <- h.Release(t.Context()) }() // the lease may be renewed again until it is released
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	l, err := newNodeClient(t, others[0]).Lock(ctx, "cut", LockOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if time.Now().Before(ended) || l.Token() <= h.Token() {
+		t.Errorf("token %d after %d", l.Token(), h.Token())
+	}
+	if err := <-released; !errors.Is(err, ErrLost) {
+		t.Errorf("release: %v", err)
+	}
+}
+
+func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	seen := make(chan string, 100)
+	observer := newNodeClient(t, g.Nodes[2])
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for e, err := range observer.Observe(ctx, "scheduler") {
+			switch {
+			case err != nil:
+				t.Error(err)
+			case e.Leader != nil:
+				seen <- e.Leader.Owner + " " + e.Value
+			}
+		}
+	})
+	await := func(want string) {
+		for {
+			select {
+			case got := <-seen:
+				if got == want {
+					return
+				}
+			case <-ctx.Done():
+				t.Fatalf("nobody saw %q", want)
+			}
+		}
+	}
+	first, err := newNodeClient(t, g.Nodes[0]).Campaign(ctx, "scheduler", "one", HoldOptions{Owner: "web-0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	await("web-0 one")
+	won := make(chan *Leadership)
+	standby := make(chan int, 10)
+	second := newNodeClient(t, g.Nodes[1])
+	wg.Go(func() {
+		l, err := second.Campaign(ctx, "scheduler", "two",
+			HoldOptions{Owner: "web-1", OnQueued: func(p int) { standby <- p }})
+		if err != nil {
+			t.Error(err)
+		}
+		won <- l
+	})
+	if p := <-standby; p != 1 {
+		t.Errorf("number %d in line", p)
+	}
+	if err := first.SetValue(ctx, "changed"); err != nil {
+		t.Error(err)
+	}
+	await("web-0 changed")
+	if err := first.Release(ctx); err != nil {
+		t.Error(err)
+	}
+	l := <-won
+	await("web-1 two")
+	if l.Token() <= first.Token() {
+		t.Errorf("token %d after %d", l.Token(), first.Token())
+	}
+	if err := l.Release(ctx); err != nil {
+		t.Error(err)
+	}
+	cancel()
+	wg.Wait()
+}
+
+func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	c := newNodeClient(t, g.Nodes[0])
+	h := mustHold(t, c, "nightly", LockOptions{Owner: "me", Limit: NoLimit, Metadata: map[string]string{"build": "7"}})
+	got, err := getLock(t.Context(), c, "nightly")
+	if err != nil || got.Holders[0].Metadata["build"] != "7" || got.Holders[0].Owner != "me" {
+		t.Errorf("%+v, %v", got, err)
+	}
+	_, err = c.TryLock(t.Context(), "nightly", LockOptions{TTL: time.Millisecond})
+	var refused *Error
+	if !errors.As(err, &refused) || refused.Code != "invalid_ttl" {
+		t.Errorf("%v", err)
+	}
+	// Local reads work without a quorum.
+	readLocal := func() (*api.Lock, error) {
+		l := new(api.Lock)
+		return l, c.Call(t.Context(), http.MethodGet, "/v1/locks/nightly", url.Values{"consistency": {"local"}}, l)
+	}
+	chaos.Until(t, 10*time.Second, "the replica to catch up", func() error {
+		if l, err := readLocal(); err != nil || len(l.Holders) == 0 {
+			return fmt.Errorf("%+v, %v", l, err)
+		}
+		return nil
+	})
+	for _, o := range g.Nodes[1:] {
+		o.Kill()
+	}
+	local, err := readLocal()
+	if err != nil || len(local.Holders) == 0 || local.Holders[0].Token != h.Token() {
+		t.Errorf("%+v, %v", local, err)
+	}
+	hasty := newNodeClient(t, g.Nodes[0], WithRetryFor(0))
+	if _, err := getLock(t.Context(), hasty, "nightly"); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("%v", err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := h.Release(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("%v", err)
+	}
+}
+
+// The network delivers a sidecar's last messages seconds after the sidecar has died.
+func TestLock_DelayedResponses_CancelsBeforeNextGrant(t *testing.T) {
+	t.Parallel()
+	const ttl = 8 * time.Second
+	g := chaos.Start(t, 3)
+	n := g.Others(g.Leader())[0]
+	link := n.LinkAPI()
+	c, err := New("http://" + link.Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := mustHold(t, c, "late", LockOptions{TTL: ttl})
+	link.Cut()
+	<-time.After(ttl / 2) // the sidecar renews the lease and reports it during this time
+	n.Kill()
+	granted := make(chan time.Time, 1)
+	go func() {
+		next := mustHold(t, newNodeClient(t, g.Leader()), "late", LockOptions{})
+		at := time.Now()
+		mustRelease(t, next)
+		granted <- at
+	}()
+	<-time.After(ttl / 4)
+	link.Heal()
+	<-h.Context().Done()
+	ended := time.Now()
+	if at := <-granted; !ended.Before(at) {
+		t.Errorf("the context ended %s after another had the lock", ended.Sub(at))
+	}
+}
+
+// Clients on different sidecars acquire the same locks in opposite orders.
+func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	var wg sync.WaitGroup
+	var inside sync.Mutex
+	for i, names := range [][]string{{"a", "b"}, {"b", "a"}, {"c", "b"}, {"b"}} {
+		c := newNodeClient(t, g.Nodes[i%3])
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			for range 20 {
+				l, err := c.LockAll(ctx, names, HoldOptions{})
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				if !inside.TryLock() { // all of them need b
+					t.Error("two hold it")
+					return
+				}
+				inside.Unlock()
+				mustRelease(t, l)
+			}
+		})
+	}
+	wg.Wait()
+	c := newNodeClient(t, g.Nodes[0])
+	l := mustHold(t, c, "b", LockOptions{})
+	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, HoldOptions{}); !errors.Is(err, ErrHeld) {
+		t.Errorf("without waiting: %v", err)
+	}
+	mustRelease(t, l)
+}

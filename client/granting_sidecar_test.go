@@ -1,0 +1,165 @@
+package client
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// grantingSidecar is a fake sidecar for synctest tests. It grants every lock, and rejects all requests other than
+// POST /v1/pipeline.
+type grantingSidecar struct {
+	t            *testing.T
+	openDelay    atomic.Int64 // delay before the next pipeline's first response
+	slowOwner    string       // holds with this owner get no response
+	rejected     atomic.Int64 // number of rejected requests
+	holds        atomic.Int64 // number of hold and resume requests
+	stalledUntil atomic.Int64 // nothing is read until this time, in Unix nanoseconds
+	full         atomic.Bool  // reject holds with sidecar_full
+	ttls         leaseTTLs
+}
+
+// awaitRunning blocks while the sidecar is stalled.
+func (f *grantingSidecar) awaitRunning() { time.Sleep(time.Until(time.Unix(0, f.stalledUntil.Load()))) }
+
+// newClient installs f as the handler of s and returns a client for it.
+func (f *grantingSidecar) newClient(s *fakeSidecar) *Client {
+	s.server.Handler = f
+	c := s.newClient()
+	return c
+}
+
+func (f *grantingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/v1/pipeline" {
+		time.Sleep(time.Duration(f.openDelay.Swap(0)))
+		f.awaitRunning()
+	} else {
+		f.rejected.Add(1)
+	}
+	held, running := map[string]api.PipelineValid{}, 0
+	servePipeline(w, r, func(call *api.PipelineCall) any {
+		f.awaitRunning()
+		switch call.Do {
+		case "hold", "resume":
+			f.holds.Add(1)
+			if f.full.Load() {
+				return sidecarFullResponse(call)
+			}
+			if f.slowOwner != "" && call.Owner == f.slowOwner {
+				if running++; running == 512 {
+					f.t.Error("512 calls run, so a sidecar reads no question for the validity of locks")
+				}
+				return nil
+			}
+			ttl := f.ttls.lookup(call)
+			held[call.Lease] = api.PipelineValid{Calls: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
+			return grantResponse(call, ttl)
+		case "renew":
+			return grantResponse(call, 15*time.Second)
+		case "alive":
+			return &api.PipelineAlive{ID: call.ID, Status: http.StatusOK, Holds: slices.Collect(maps.Values(held))}
+		}
+		delete(held, call.Lease)
+		return okResponse(call)
+	})
+}
+
+// servePipeline serves the requests of a pipeline sequentially, and rejects other HTTP requests. respond returns nil
+// to leave a request without a response.
+func servePipeline(w http.ResponseWriter, r *http.Request, respond func(*api.PipelineCall) any) {
+	if r.URL.Path != "/v1/pipeline" {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+	control := http.NewResponseController(w)
+	_ = control.EnableFullDuplex()
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	lines, enc := json.NewDecoder(r.Body), json.NewEncoder(w)
+	for {
+		_ = control.Flush()
+		var call api.PipelineCall
+		if lines.Decode(&call) != nil {
+			return
+		}
+		if line := respond(&call); line != nil {
+			_ = enc.Encode(line)
+		}
+	}
+}
+
+// leaseTTLs records the TTL of each lease.
+type leaseTTLs struct{ sync.Map }
+
+// lookup returns the TTL of a hold request. A resume carries no TTL, so it gets the one recorded for its lease.
+func (m *leaseTTLs) lookup(call *api.PipelineCall) time.Duration {
+	ttl, err := time.ParseDuration(call.TTL)
+	if call.Do == "resume" {
+		known, _ := m.Load(call.Lease)
+		ttl, _ = known.(time.Duration)
+	} else if err == nil {
+		m.Store(call.Lease, ttl)
+	}
+	return ttl
+}
+
+// grantResponse returns a response that grants the lock.
+func grantResponse(call *api.PipelineCall, ttl time.Duration) any {
+	valid := api.MillisecondsOf(ttl)
+	return &api.PipelineGrant{ID: call.ID, Status: http.StatusCreated,
+		LockGrant: api.LockGrant{Lease: call.Lease, Token: 7, TTL: valid, ValidFor: valid}}
+}
+
+// sidecarFullResponse returns a sidecar_full rejection.
+func sidecarFullResponse(call *api.PipelineCall) any {
+	return &api.PipelineProblem{ID: call.ID, Status: http.StatusTooManyRequests, RetryAfter: 1,
+		Problem: api.Problem{Code: api.SidecarFull, Title: "Sidecar is full"}}
+}
+
+// okResponse returns a successful response to a release or cancel.
+func okResponse(call *api.PipelineCall) any {
+	return &api.PipelineCancelled{ID: call.ID, Status: http.StatusOK}
+}
+
+// holdMany acquires n locks.
+func holdMany(t *testing.T, c *Client, n int, ttl time.Duration) []*Lock {
+	t.Helper()
+	held := make([]*Lock, n)
+	for i := range held {
+		held[i] = mustHold(t, c, fmt.Sprint("order-", i), LockOptions{TTL: ttl})
+	}
+	return held
+}
+
+// wantAllAlive checks that no lock is lost, and releases them.
+func wantAllAlive(t *testing.T, held []*Lock) {
+	t.Helper()
+	lost := 0
+	for _, l := range held {
+		if l.Context().Err() != nil {
+			lost++
+		}
+	}
+	if lost > 0 {
+		t.Errorf("%d of %d locks are lost", lost, len(held))
+	}
+	for _, l := range held {
+		mustRelease(t, l)
+	}
+}
+
+// breakPipeline closes the connection that the client's locks share.
+func (c *Client) breakPipeline() {
+	c.conns.mu.Lock()
+	p := c.conns.active
+	c.conns.mu.Unlock()
+	p.cancel(io.EOF)
+}

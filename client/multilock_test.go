@@ -1,0 +1,44 @@
+package client
+
+import (
+	"testing"
+	"time"
+)
+
+func TestLockAll_WaitTimeout_RequeuesAfterBackoff(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		var retries int
+		c := s.newClient(WithOnRetry(func(error) { retries++ }))
+		granted := make(chan *Lock, 1)
+		go func() {
+			l, err := c.LockAll(background, []string{"a", "b"}, HoldOptions{})
+			if err != nil {
+				t.Error(err)
+			}
+			granted <- l
+		}()
+		first := s.expect("POST /v1/holds")
+		for range 12 { // a minute
+			first.sendQueued(1)
+			time.Sleep(5 * time.Second)
+		}
+		first.sendLines(`{"event":"lost","reason":"wait_timeout"}`)
+		first.finish()
+		left := time.Now()
+		second := s.expect("POST /v1/holds")
+		if pause := time.Since(left); pause != requeueBackoff {
+			t.Errorf("it keeps the free lock from others again after %v", pause)
+		}
+		second.sendHeld(7, 15000)
+		l := <-granted
+		if l.Name() != "a,b" || l.Token() != 7 || retries != 0 {
+			t.Errorf("%v after %d retries", l, retries)
+		}
+		released := make(chan error, 1)
+		go func() { released <- l.Release(background) }()
+		s.expect("DELETE /v1/locks/a").respondReleased()
+		if err := <-released; err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -1,0 +1,140 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+func callDelete(ctx context.Context, c *Client) error {
+	return c.Call(ctx, http.MethodDelete, "/v1/cluster/members/n_1", nil, new(api.Removed))
+}
+
+// The last attempt was rejected and had no effect, but the first may have been applied and its response lost.
+func TestRetry_EarlierAttemptInterrupted_OutcomeIsUnknown(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		done := make(chan error, 1)
+		go func() {
+			done <- callDelete(background, s.newClient(WithRetryFor(time.Second)))
+		}()
+		s.expect("DELETE /v1/cluster/members/n_1").abort()
+		for {
+			select {
+			case c := <-s.requests:
+				c.reject(503, "no_leader")
+				continue
+			case err := <-done:
+				if !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, ErrUnavailable) {
+					t.Errorf("%v", err)
+				}
+			}
+			break
+		}
+	})
+}
+
+func TestOutcomeUnknown_OnlyIfRequestWasSent(t *testing.T) {
+	read := func(ctx context.Context, c *Client) error { _, err := getLock(ctx, c, "nightly"); return err }
+	for name, tc := range map[string]struct {
+		ask     func(context.Context, *Client) error
+		meets   func(*fakeSidecar, context.CancelFunc)
+		unknown bool
+	}{
+		"the connection broke": {callDelete, func(s *fakeSidecar, _ context.CancelFunc) { s.expect("DELETE /v1/cluster/members/n_1").abort() }, true},
+		"interrupted":          {callDelete, func(s *fakeSidecar, cancel context.CancelFunc) { s.expect("DELETE /v1/cluster/members/n_1"); cancel() }, true},
+		"a proxy's 502": {callDelete, func(s *fakeSidecar, _ context.CancelFunc) {
+			s.expect("DELETE /v1/cluster/members/n_1").respond(502, "bad gateway", "Content-Type", "text/plain")
+		}, true},
+		"refused": {callDelete, func(s *fakeSidecar, _ context.CancelFunc) {
+			s.expect("DELETE /v1/cluster/members/n_1").reject(503, "no_leader")
+		}, false},
+		"no connection":      {callDelete, func(s *fakeSidecar, _ context.CancelFunc) {}, false},
+		"a read that broke":  {read, func(s *fakeSidecar, _ context.CancelFunc) { s.expect("GET /v1/locks/nightly").abort() }, false},
+		"a read interrupted": {read, func(s *fakeSidecar, cancel context.CancelFunc) { s.expect("GET /v1/locks/nightly"); cancel() }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+				s.down.Store(name == "no connection")
+				ctx, cancel := context.WithCancel(background)
+				defer cancel()
+				done := make(chan error, 1)
+				go func() { done <- tc.ask(ctx, s.newClient(WithRetryFor(0))) }()
+				tc.meets(s, cancel)
+				if err := <-done; err == nil || errors.Is(err, ErrOutcomeUnknown) != tc.unknown {
+					t.Errorf("%v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestLock_DeadlinePassed_KeepsLeaseUntilRelease(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		h, stream := s.acquireLock(background, s.newClient(), LockOptions{})
+		stream.mute(true)
+		<-h.Context().Done()
+		wantLost(t, h.Context(), LostError{Token: 7, Reason: reasonDeadline})
+		s.expect("POST /v1/locks/nightly/hold") // opened in parallel with the unresponsive stream
+		time.Sleep(time.Hour)
+		if stream.isClosed() {
+			t.Error("the stream was closed while the work may still be stopping")
+		}
+		s.expectNoRequest()
+		go func() { _ = h.Release(background) }()
+		s.expect("DELETE /v1/locks/nightly").respondReleased()
+	})
+}
+
+// The grant may be in flight when the caller gives up. The sidecar considers it delivered, so only the client can
+// report that no work ran under it, and it must do so before the caller exits.
+func TestLock_CanceledWithGrantInFlight_ReleasesAsUnused(t *testing.T) {
+	wait := func(ctx context.Context, c *Client) error {
+		_, err := c.Lock(ctx, "nightly", LockOptions{Round: "tonight"})
+		return err
+	}
+	remote := func(ctx context.Context, c *Client) error {
+		c.remote = true
+		_, err := c.Lock(ctx, "nightly", LockOptions{})
+		return err
+	}
+	try := func(ctx context.Context, c *Client) error {
+		_, err := c.TryLock(ctx, "nightly", LockOptions{Round: "tonight"})
+		return err
+	}
+	for name, tc := range map[string]struct {
+		ask    func(context.Context, *Client) error
+		queued bool
+	}{"TryLock": {try, false}, "Lock": {wait, false}, "Lock in line": {wait, true},
+		"Lock in line, on another machine": {remote, true}} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			ctx, cancel := context.WithCancel(background)
+			failed := make(chan error)
+			go func() { failed <- tc.ask(ctx, s.newClient()) }()
+			c := <-s.requests
+			if tc.queued {
+				c.sendQueued(1)
+			}
+			cancel()
+			del := s.expect("DELETE /v1/locks/nightly")
+			if del.lease != c.lease || del.query.Get("unused") != "true" {
+				t.Errorf("%s: the release says %v", name, del.query)
+			}
+			synctest.Wait()
+			select {
+			case <-failed:
+				t.Errorf("%s: the caller may exit before the release", name)
+			default:
+			}
+			del.respondReleased()
+			if err := <-failed; !errors.Is(err, context.Canceled) {
+				t.Errorf("%s: %v", name, err)
+			}
+			s.expectNoRequest()
+		})
+	}
+}

@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// untilTestDone returns a handler that delegates to h during the test, and afterward reports every lease as expired.
+func untilTestDone(s *fakeSidecar, h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.testDone.Load() {
+			s.ServeHTTP(w, r)
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// The sidecar accepts connections but does not respond.
+func TestLock_CanceledWhilePipelineOpens_ReturnsPromptly(t *testing.T) {
+	t.Parallel()
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		f := &grantingSidecar{t: t}
+		c := f.newClient(s)
+		s.server.Handler = untilTestDone(s, f)
+		f.openDelay.Store(int64(time.Minute))
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		_, err := c.Lock(ctx, "nightly", LockOptions{})
+		if took := time.Since(began); took > 1200*time.Millisecond {
+			t.Errorf("after the end of its context the call took %v: %v", took-100*time.Millisecond, err)
+		}
+	})
+}
+
+// The locks are released while they are waiting for a new pipeline. The sidecar accepts connections but does not
+// respond.
+func TestRelease_WhilePipelineOpens_ReturnsWithinTimeout(t *testing.T) {
+	t.Parallel()
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		f := &grantingSidecar{t: t}
+		c := f.newClient(s)
+		var hangs atomic.Bool
+		s.server.Handler = untilTestDone(s, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if hangs.Load() {
+				time.Sleep(time.Minute)
+				return
+			}
+			f.ServeHTTP(w, r)
+		}))
+		held := holdMany(t, c, 20, time.Minute)
+		hangs.Store(true)
+		c.breakPipeline()
+		time.Sleep(time.Second)
+		began, longest := time.Now(), time.Duration(0)
+		for _, l := range held {
+			one := time.Now()
+			if err := l.Release(t.Context()); !errors.Is(err, ErrUnavailable) {
+				t.Errorf("a release without an answer: %v", err)
+			}
+			longest = max(longest, time.Since(one))
+		}
+		if took := time.Since(began); took > releaseTimeout+time.Second {
+			t.Errorf("%d releases took %v, and one of them %v", len(held), took, longest)
+		}
+		hangs.Store(false)
+	})
+}

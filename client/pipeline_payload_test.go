@@ -1,0 +1,38 @@
+package client
+
+import (
+	"encoding/json"
+	"maps"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// A Client sends its acquires through a pipeline, so an option that [LockOptions.split] or [request.pipelinePayload]
+// does not copy would be dropped silently.
+func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
+	o, sent := LockOptions{Metadata: map[string]string{"k": "v"}}, []string{}
+	for field, v := range reflect.ValueOf(&o).Elem().Fields() {
+		switch {
+		case v.Kind() == reflect.Func, field.Name == "Grace": // client-side only
+			continue
+		case v.CanInt():
+			v.SetInt(60e9)
+		case v.Kind() == reflect.String:
+			v.SetString("x")
+		}
+		sent = append(sent, strings.ToLower(field.Name))
+	}
+	rest, form := o.split()
+	maps.Copy(form, rest.params(""))
+	r := newHoldRequest(KindLock, []string{"a"}, form)
+	raw, err := json.Marshal(r.pipelinePayload())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range sent {
+		if !strings.Contains(string(raw), `"`+name+`":`) {
+			t.Errorf("%s is missing in %s", name, raw)
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// runWithResponse runs f while the sidecar sends one response.
+func runWithResponse[T any](s *fakeSidecar, what, answer string, f func() (T, error), header ...string) (T, *fakeRequest) {
+	s.t.Helper()
+	done := make(chan struct{})
+	var got T
+	var err error
+	go func() { defer close(done); got, err = f() }()
+	c := s.expect(what)
+	c.respond(200, answer, header...)
+	<-done
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return got, c
+}
+
+func wantEqual(t *testing.T, got, want any) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("\n got %+v\nwant %+v", got, want)
+	}
+}
+
+const freeLockJSON = `{"name":"nightly","state":"free","limit":null,"holders":[],"queue":[],"index":7}`
+
+// getLock reads the state of a lock, as package admin does.
+func getLock(ctx context.Context, c *Client, name string) (*api.Lock, error) {
+	l := new(api.Lock)
+	return l, c.Call(ctx, http.MethodGet, "/v1/locks/"+name, nil, l)
+}
+
+func TestGetElection_Leader_HasValue(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		got, c := runWithResponse(s, "GET /v1/elections/scheduler", electionJSON(5, "web-1"),
+			func() (*ElectionState, error) { return s.newClient().GetElection(background, "scheduler") })
+		if len(c.query) > 0 {
+			t.Errorf("asked with %v", c.query)
+		}
+		wantEqual(t, got, &ElectionState{Name: "scheduler", Value: "v", Leader: &Holder{Owner: "web-1", Token: 5,
+			HeldFor: time.Millisecond, ExpiresIn: 2 * time.Millisecond, Metadata: map[string]string{}}})
+	})
+}
+
+func TestCall_LeaseParameter_IsNotInURL(t *testing.T) {
+	for method, inQuery := range map[string]bool{http.MethodGet: true, http.MethodDelete: true, http.MethodPost: false} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			parameters := url.Values{"lease": {"secret"}, "token": {"7"}}
+			got, c := runWithResponse(s, method+" /v1/locks/nightly", `{"a": 1}`, func() (raw json.RawMessage, err error) {
+				err = s.newClient().Call(background, method, "/v1/locks/nightly", parameters, &raw)
+				return raw, err
+			})
+			if c.lease != "secret" || c.query.Has("lease") || c.query.Has("token") != inQuery || c.form.Has("token") == inQuery ||
+				parameters.Get("lease") == "" {
+				t.Errorf("%s: asked with the lease %q, %v and %v", method, c.lease, c.query, c.form)
+			}
+			if string(got) != `{"a": 1}` {
+				t.Errorf("%s", got)
+			}
+		})
+	}
+}
+
+func TestCall_PathWithQuery_IsRejected(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		for _, path := range []string{"v1", "/v1?x", "/v1#x", ""} {
+			if err := s.newClient().Call(background, http.MethodGet, path, nil, new(any)); !errors.Is(err, ErrInvalid) {
+				t.Errorf("%q: %v", path, err)
+			}
+		}
+		s.expectNoRequest()
+	})
+}
+
+// chanWriter is an io.Writer that sends each write on a channel.
+type chanWriter chan string
+
+func (w chanWriter) Write(b []byte) (int, error) { w <- string(b); return len(b), nil }
+
+func TestCall_Writer_GetsStreamAsItArrives(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		got, done := make(chanWriter, 1), make(chan error, 1)
+		go func() { done <- s.newClient().Call(background, http.MethodGet, "/v1/events", nil, got) }()
+		s.expect("GET /v1/events").reject(503, "no_leader")
+		stream := s.expect("GET /v1/events")
+		for _, line := range []string{"1\n", "2\n"} {
+			stream.send(line)
+			if text := <-got; text != line {
+				t.Errorf("got %q, want %q", text, line)
+			}
+		}
+		stream.abort()
+		if err := <-done; !errors.Is(err, ErrUnavailable) {
+			t.Errorf("a stream that broke: %v", err)
+		}
+		s.expectNoRequest()
+	})
+}
+
+func TestResponse_MissingFields_IsRejected(t *testing.T) {
+	for _, answer := range []string{`{}`, `null`, `[]`, `{"status":"ok"}`,
+		`{"name":"nightly","index":-1}`, `{"name":"nightly","index":7,"holders":[{"held_ms":-5}]}`, `{"name":"nightly","index":7} x`, ``} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			done := make(chan error, 1)
+			go func() { _, err := getLock(background, s.newClient(), "nightly"); done <- err }()
+			s.expect("GET /v1/locks/nightly").respond(200, answer)
+			if err := <-done; !errors.Is(err, ErrNotSidelock) {
+				t.Errorf("%s: %v", answer, err)
+			}
+			s.expectNoRequest()
+		})
+	}
+}
+
+func TestResponse_WrongContentType_IsRejected(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		done := make(chan error, 1)
+		go func() { _, err := getLock(background, s.newClient(), "nightly"); done <- err }()
+		s.expect("GET /v1/locks/nightly").respond(200, freeLockJSON, "Content-Type", "text/html")
+		if err := <-done; !errors.Is(err, ErrNotSidelock) {
+			t.Errorf("%v", err)
+		}
+	})
+}

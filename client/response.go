@@ -1,0 +1,91 @@
+package client
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// The functions in this file read HTTP responses. They limit the body size and validate the media type and the JSON.
+// Unknown fields are ignored, because a newer sidecar may add some.
+
+// decodeResponse decodes the body of a successful response into result. It returns any other response as an [*Error].
+func decodeResponse(op string, resp *http.Response, result any) error {
+	if resp.StatusCode < 200 || resp.StatusCode > 299 {
+		return readProblem(op, resp)
+	}
+	body, err := readBody(op, resp, maxResponseBytes)
+	if err != nil {
+		return err
+	}
+	if media := mediaType(resp); media != "application/json" {
+		return unexpectedResponseError(op, fmt.Sprintf("a body of type %.60q", media))
+	}
+	if json.Unmarshal(body, result) != nil || isEmptyAPIResponse(result) { // the JSON error is dropped because it may quote the body
+		return unexpectedResponseError(op, "its JSON cannot be read")
+	}
+	setStaleness(result, resp)
+	return nil
+}
+
+func readBody(op string, resp *http.Response, limit int64) ([]byte, error) {
+	body, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	if err != nil {
+		return nil, &unreachableError{op, fmt.Errorf("the answer broke off: %w", transportError(resp.Request.Context(), err))}
+	}
+	if int64(len(body)) > limit {
+		return nil, unexpectedResponseError(op, fmt.Sprintf("more than %d bytes", limit))
+	}
+	return body, nil
+}
+
+// mediaType returns the response's media type without parameters such as charset.
+func mediaType(resp *http.Response) string {
+	media, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
+	return strings.ToLower(strings.TrimSpace(media))
+}
+
+// readProblem converts an error response to an [*Error]. A response without a problem document comes from an HTTP
+// proxy or some other server.
+func readProblem(op string, resp *http.Response) error {
+	body, err := readBody(op, resp, maxProblemBytes)
+	if err != nil {
+		return err
+	}
+	var p api.Problem
+	if resp.StatusCode < 400 || mediaType(resp) != "application/problem+json" || json.Unmarshal(body, &p) != nil ||
+		p.Code == "" {
+		p = api.Problem{Title: fmt.Sprintf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode)),
+			Detail: "the answer is not a sidecar's"}
+	}
+	e := errorFromProblem(op, p)
+	seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 31) // zero if absent
+	e.Status, e.RetryAfter = resp.StatusCode, time.Duration(seconds)*time.Second
+	return e
+}
+
+// setStaleness copies the staleness header of a local read into a lock or election result.
+func setStaleness(result any, resp *http.Response) {
+	n, _ := strconv.ParseUint(resp.Header.Get("Sidelock-Staleness-Ms"), 10, 53) // zero if absent
+	age := api.Milliseconds(n).Duration()
+	switch a := result.(type) {
+	case *api.Lock:
+		a.Staleness = age
+	case *api.Election:
+		a.Staleness = age
+	}
+}
+
+// isEmptyAPIResponse reports whether result is a type from package api with none of its fields set, which means that
+// the response did not come from a sidecar.
+func isEmptyAPIResponse(result any) bool {
+	v := reflect.Indirect(reflect.ValueOf(result))
+	return v.IsZero() && v.Type().PkgPath() == reflect.TypeFor[api.Problem]().PkgPath()
+}

@@ -1,0 +1,122 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// A unary renewal does not take over the hold, so closing the unresponsive pipeline would release the lock.
+func TestPipeline_UnresponsiveAndSidecarFull_StaysOpen(t *testing.T) {
+	t.Parallel()
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		h, first := s.acquireLock(background, s.newClient(), LockOptions{})
+		s.rejectPipelines.Store(true)
+		first.mute(true)
+		for range 3 {
+			s.expect("PUT /v1/locks/nightly").respondGranted(200, 7)
+		}
+		if first.isClosed() {
+			t.Fatal("the silent pipe was closed: that releases the lock")
+		}
+		s.rejectPipelines.Store(false)
+		second := s.nextRequest()
+		for second.route == "PUT /v1/locks/nightly" {
+			second.respondGranted(200, 7)
+			second = s.nextRequest()
+		}
+		second.sendHeld(7, 15000)
+		if !first.isClosed() {
+			t.Error("the silent pipe is still open")
+		}
+		wantAlive(t, h.Context())
+		s.releaseLock(h)
+	})
+}
+
+// The unresponsive pipeline stays open for another lock, so its sidecar would keep renewing a grant that is in
+// flight.
+func TestLock_CanceledAfterPipelineSwitch_IsReleased(t *testing.T) {
+	t.Parallel()
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		c := s.newClient()
+		h, first := s.acquireLock(background, c, LockOptions{})
+		ctx, cancel := context.WithCancel(t.Context())
+		failed := make(chan error, 1)
+		go func() {
+			_, err := c.Lock(ctx, "weekly", LockOptions{})
+			failed <- err
+		}()
+		s.expect("POST /v1/locks/weekly/hold").sendQueued(1)
+		first.mute(true)
+		resumed := s.expect("POST /v1/locks/nightly/hold")
+		s.expect("POST /v1/locks/weekly/hold").sendQueued(1)
+		if first.isClosed() {
+			t.Fatal("the silent pipe was closed")
+		}
+		cancel()
+		s.expect("DELETE /v1/locks/weekly").respond(200, `{"name":"weekly","state":"released"}`)
+		if err := <-failed; !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+		resumed.sendHeld(7, 15000)
+		s.releaseLock(h)
+	})
+}
+
+// The pipeline closes while the client holds thousands of locks with a TTL of one minute and ten with a TTL of 5 s.
+// The next sidecar resumes 500 locks per second, as a small one does.
+func TestResume_ManyLocks_NearestDeadlineFirst(t *testing.T) {
+	for _, others := range []int{10, 5000} {
+		t.Run(fmt.Sprint(others), func(t *testing.T) {
+			runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+				f := &grantingSidecar{t: t}
+				c := f.newClient(s)
+				long := holdMany(t, c, others, time.Minute)
+				var short []*Lock
+				for i := range 10 {
+					short = append(short, mustHold(t, c, fmt.Sprint("short-", i), LockOptions{TTL: 5 * time.Second}))
+				}
+				s.server.Handler = untilTestDone(s, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					held := map[string]api.PipelineValid{}
+					servePipeline(w, r, func(call *api.PipelineCall) any {
+						switch call.Do {
+						case "hold", "resume":
+							time.Sleep(2 * time.Millisecond)
+							ttl := f.ttls.lookup(call)
+							held[call.Lease] = api.PipelineValid{Calls: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
+							return grantResponse(call, ttl)
+						case "alive":
+							a := &api.PipelineAlive{ID: call.ID, Status: http.StatusOK, Holds: []api.PipelineValid{}}
+							for _, one := range held {
+								a.Holds = append(a.Holds, one)
+							}
+							return a
+						}
+						delete(held, call.Lease)
+						return okResponse(call)
+					})
+				}))
+				c.breakPipeline()
+				time.Sleep(30 * time.Second)
+				lost := 0
+				for _, l := range short {
+					if l.Context().Err() != nil {
+						lost++
+					}
+				}
+				if lost > 0 {
+					t.Errorf("%d of %d locks with a TTL of 5 s are lost", lost, len(short))
+				}
+				for _, l := range append(short, long...) {
+					_ = l.Release(t.Context())
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,201 @@
+package httpapi
+
+import (
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/support/testca"
+	"golang.org/x/sys/unix"
+)
+
+// tcpPair returns both sides of a TCP connection.
+func tcpPair(t *testing.T) (server, client *net.TCPConn) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close(); c.Close() })
+	return s.(*net.TCPConn), c.(*net.TCPConn)
+}
+
+// controlSocket calls do with the connection's file descriptor.
+func controlSocket(t *testing.T, c *net.TCPConn, do func(fd int) error) {
+	t.Helper()
+	raw, err := c.SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var failed error
+	if err := raw.Control(func(fd uintptr) { failed = do(int(fd)) }); err != nil || failed != nil {
+		t.Fatal(err, failed)
+	}
+}
+
+// blackhole makes the kernel drop all packets for c, as if its host had failed, and makes the server side time out
+// quickly.
+func blackhole(t *testing.T, server, c *net.TCPConn) error {
+	controlSocket(t, server, func(fd int) error {
+		return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 100)
+	})
+	controlSocket(t, c, func(fd int) error {
+		// Packets are sent with a lower TTL than this. A socket filter would need privileges on some kernels.
+		return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MINTTL, 255)
+	})
+	_, err := server.Write([]byte("are you there?"))
+	return err
+}
+
+// The cause is either a close or an unreachable client, which does not count as a close.
+func TestConnection_UnreadData_CloseCauseIsDetected(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		end    func(t *testing.T, server, client *net.TCPConn) error
+		closed bool
+		why    error
+	}{
+		"closed":   {func(_ *testing.T, _, c *net.TCPConn) error { return c.Close() }, true, nil},
+		"its half": {func(_ *testing.T, _, c *net.TCPConn) error { return c.CloseWrite() }, true, nil},
+		"reset":    {func(_ *testing.T, _, c *net.TCPConn) error { _ = c.SetLinger(0); return c.Close() }, true, syscall.ECONNRESET},
+		"vanished": {blackhole, false, syscall.ETIMEDOUT},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server, client := tcpPair(t)
+			if _, err := client.Write([]byte("unread")); err != nil {
+				t.Fatal(err)
+			}
+			c := &trackedConn{Conn: server}
+			ctx := contextWithConn(t.Context(), c)
+			if isConnClosed(ctx) || closedByClient(ctx, true) {
+				t.Fatal("an open connection is over")
+			}
+			if err := tc.end(t, server, client); err != nil {
+				t.Fatal(err)
+			}
+			ticker := time.NewTicker(5 * time.Millisecond)
+			defer ticker.Stop()
+			for begin := time.Now(); c.firstErr.Load() == nil; <-ticker.C {
+				if closed := closedByClient(ctx, true); closed && !tc.closed {
+					t.Fatal("taken for closed by the client")
+				}
+				if time.Since(begin) > 20*time.Second {
+					t.Fatal("its end is not seen")
+				}
+			}
+			if why := *c.firstErr.Load(); closedByClient(ctx, true) != tc.closed || tc.why != nil && !errors.Is(why, tc.why) {
+				t.Errorf("over because of %v; closed by the client: %v", why, closedByClient(ctx, true))
+			}
+		})
+	}
+}
+
+// The kernel reports a reset only once, possibly to a write. A concurrent read then sees EOF, as it would after a
+// close.
+func TestConnection_ResetConsumedByWrite_IsNotClientClose(t *testing.T) {
+	server, client := tcpPair(t)
+	if err := errors.Join(client.SetLinger(0), client.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for {
+		if _, err := server.Write([]byte("alive")); err != nil { // before the writing goroutine can record the error
+			break
+		}
+	}
+	c := &trackedConn{Conn: server}
+	ctx := contextWithConn(t.Context(), c)
+	if !isConnClosed(ctx) || closedByClient(ctx, false) {
+		t.Errorf("seen at the socket, a firewall's reset is a close: %v", *c.firstErr.Load())
+	}
+	c = &trackedConn{Conn: server}
+	ctx = contextWithConn(t.Context(), c)
+	if _, err := c.Read(make([]byte, 1)); err == nil || closedByClient(ctx, false) {
+		t.Errorf("read, a firewall's reset is a close: %v", *c.firstErr.Load())
+	}
+}
+
+// The kernel must not keep the unsent data of a client that is too slow.
+func TestConnection_ClientIsTooSlow_CloseDropsUnsentData(t *testing.T) {
+	server, client := tcpPair(t)
+	c := &trackedConn{Conn: server}
+	if err := c.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
+		t.Fatal(err)
+	}
+	for {
+		if _, err := c.Write(make([]byte, 1<<20)); err != nil {
+			break
+		}
+	}
+	c.Close()
+	if _, err := io.Copy(io.Discard, client); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the client received everything, to its end: %v", err)
+	}
+}
+
+// singleConnListener is a listener that accepts one connection.
+type singleConnListener struct {
+	net.Listener
+	conn net.Conn
+}
+
+func (l singleConnListener) Accept() (net.Conn, error) { return l.conn, nil }
+
+// A client with unread data resets the connection right after its TLS close message.
+func TestTLS_ResetAfterCloseNotify_IsClientClose(t *testing.T) {
+	ca := testca.New(t)
+	cert := new(Certificate)
+	if err := cert.Load(ca.Server(t)); err != nil {
+		t.Fatal(err)
+	}
+	socket, clientSocket := tcpPair(t)
+	server, err := cert.WrapListener(TrackingListener(singleConnListener{conn: socket}), nil).Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	written := make(chan error, 1)
+	client := tls.Client(clientSocket, &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost"})
+	go func() {
+		_, err := client.Write([]byte("x"))
+		written <- err
+	}()
+	b := make([]byte, 1)
+	if _, err := io.ReadFull(server, b); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
+	if _, err := server.Write([]byte("unread")); err != nil {
+		t.Fatal(err)
+	}
+	controlSocket(t, clientSocket, func(fd int) error { // wait for the data
+		_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 10_000)
+		return err
+	})
+	if err := client.Close(); err != nil {
+		t.Fatal(err)
+	}
+	controlSocket(t, socket, func(fd int) error { // wait for the reset
+		_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd)}}, 10_000)
+		return err
+	})
+	if _, err := server.Read(b); err != io.EOF {
+		t.Fatalf("read: %v", err)
+	}
+	if ctx := contextWithConn(t.Context(), server); !closedByClient(ctx, false) {
+		t.Errorf("not closed by the client: %v", *connFromContext(ctx).firstErr.Load())
+	}
+}

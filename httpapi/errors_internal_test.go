@@ -1,0 +1,38 @@
+package httpapi
+
+import (
+	"testing"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// The state machine stores numeric details rather than messages, because all replicas must agree on its results and a
+// stored message could never be corrected.
+func TestRejectionMessage_EveryDetail_HasMessage(t *testing.T) {
+	seen := map[string]lease.Detail{}
+	for d := lease.DetailOtherResource; d <= lease.DetailKeyValueBytes; d++ {
+		text := (&problem{result: &lease.Result{Detail: d, Max: 1}}).rejectionMessage()
+		if before, again := seen[text]; text == "" || again {
+			t.Errorf("details %d and %d have the sentence %q", before, d, text)
+		}
+		seen[text] = d
+	}
+}
+
+func TestRejectionMessage_MultiLock_NamesHeldLock(t *testing.T) {
+	p := &problem{result: &lease.Result{Code: lease.LockHeld, NameIndex: 1}, names: []string{"a", "b"}}
+	if got, want := p.rejectionMessage(), "b is free, but an earlier request waits for it and another lock at once"; got != want {
+		t.Errorf("%q", got)
+	}
+	p.result.Holders = make([]lease.Holder, 1)
+	if got, want := p.rejectionMessage(), "b is taken, and the request needs all its locks at once"; got != want {
+		t.Errorf("%q", got)
+	}
+}
+
+func TestRejectionMessage_MultiLockWithLimit_NamesParameter(t *testing.T) {
+	p := &problem{result: &lease.Result{Code: lease.InvalidLimit, Param: "limit"}, names: []string{"a", "b"}}
+	if got, want := p.rejectionMessage(), "several locks at once are exclusive: leave out limit"; got != want {
+		t.Errorf("%q", got)
+	}
+}

@@ -1,0 +1,93 @@
+package httpapi_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/golden"
+)
+
+// listedEndpoints returns the endpoints that the index page lists.
+func listedEndpoints(t *testing.T, handler http.Handler) []api.Call {
+	t.Helper()
+	var index api.Index
+	if err := json.NewDecoder(doRequest(t, handler, formRequest("GET", "/", "")).Body).Decode(&index); err != nil {
+		t.Fatal(err)
+	}
+	return index.Calls
+}
+
+// An endpoint or parameter without an entry in requiredLevel could be used before all nodes understand it. Until a
+// level is released, -update may rewrite its golden file.
+func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
+	node := newFakeNode()
+	handler := httpapi.New(httpapi.Config{Node: node}).Handler()
+	for level := lease.Level(1); level <= lease.NewestLevel(); level++ {
+		node.status.Level = level
+		var calls []string
+		for _, c := range listedEndpoints(t, handler) {
+			slices.Sort(c.Params)
+			calls = append(calls, strings.TrimSpace(c.Method+" "+c.Path+" "+strings.Join(c.Params, " ")))
+		}
+		slices.Sort(calls)
+		file := fmt.Sprintf("calls-%d.txt", level)
+		if !slices.Equal(golden.Lines(t, file, calls), calls) {
+			t.Errorf("%s differs: if %s is released, new calls and parameters need a later level in since: see docs/design.md",
+				file, level.Release())
+		}
+	}
+}
+
+// Older nodes would exit when they reach the log entry.
+func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
+	httpapi.RequiredLevel["round"], httpapi.RequiredLevel["lock_renew"] = 2, 2
+	defer func() {
+		delete(httpapi.RequiredLevel, "round")
+		delete(httpapi.RequiredLevel, "lock_renew")
+	}()
+	node := newFakeNode()
+	handler := httpapi.New(httpapi.Config{Node: node}).Handler()
+	pipe := openPipeline(t, serve(t, httpapi.Config{Node: node}))
+	defer pipe.closeBody()
+	const line = `{"id":1,"do":"acquire","name":"a","round":"x"}`
+	later := func(want int) {
+		t.Helper()
+		for param, r := range map[string]struct{ method, body string }{
+			"round": {"POST", "round=x"}, "lock_renew": {"PUT", "lease=" + clientLeaseID}} {
+			resp := doRequest(t, handler, formRequest(r.method, "/v1/locks/a", r.body))
+			if resp.StatusCode/100 != want/100 || want == 400 && decodeProblem(t, resp).Param != param {
+				t.Errorf("%s: %d", param, resp.StatusCode)
+			}
+		}
+		calls := listedEndpoints(t, handler)
+		lists := func(method, param string) bool {
+			return slices.ContainsFunc(calls, func(c api.Call) bool {
+				return c.Method == method && c.Path == "/v1/locks/{name}" && slices.Contains(c.Params, param)
+			})
+		}
+		if !lists("POST", "ttl") || lists("POST", "round") != (want == 200) || lists("PUT", "lease") != (want == 200) {
+			t.Errorf("%d, and the index lists %+v", want, calls)
+		}
+	}
+	node.status.Level = 1
+	later(400)
+	pipe.send(line)
+	pipe.wantResponse(1, 400, "code", "invalid_request", "param", "round")
+	if node.proposed() != 0 {
+		t.Error("a refused call was proposed")
+	}
+	if resp := doRequest(t, handler, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
+		t.Errorf("without the parameter: %d", resp.StatusCode)
+	}
+	node.status.Level = 2
+	later(200)
+	pipe.send(line)
+	pipe.wantResponse(1, 201)
+}

@@ -1,0 +1,600 @@
+package httpapi_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// fakeHold is a hold whose state is set by the test.
+type fakeHold struct {
+	mu      sync.Mutex
+	now     locks.HoldState
+	changed chan struct{}
+	ended   chan string
+}
+
+var _ locks.Hold = (*fakeHold)(nil)
+
+func newFakeHold(now locks.HoldState) *fakeHold {
+	return &fakeHold{now: now, changed: make(chan struct{}, 1), ended: make(chan string, 1)}
+}
+
+func (h *fakeHold) Changed() <-chan struct{} { return h.changed }
+
+func (h *fakeHold) State() locks.HoldState {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.now
+}
+
+func (h *fakeHold) Close(e locks.CloseOptions) {
+	who := map[bool]string{true: "client", false: "sidecar"}[e.Release]
+	h.ended <- fmt.Sprintf("by %s, told %v, latest %v", who, e.GrantDelivered, e.SupersedesEarlier)
+}
+
+func (h *fakeHold) CancelWait() { h.ended <- "no longer waiting" }
+
+func (h *fakeHold) MarkReleased() { h.ended <- "released" }
+
+func (h *fakeHold) update(change func(*locks.HoldState)) {
+	h.mu.Lock()
+	change(&h.now)
+	h.mu.Unlock()
+	select {
+	case h.changed <- struct{}{}:
+	default:
+	}
+}
+
+// keepChanging changes the hold's position as fast as the stream consumes the changes, until stop is closed.
+func (h *fakeHold) keepChanging(stop <-chan struct{}) {
+	for {
+		h.mu.Lock()
+		h.now.Position++
+		h.mu.Unlock()
+		select {
+		case h.changed <- struct{}{}:
+		case <-stop:
+			return
+		}
+	}
+}
+
+// nodeWithHold returns a node that returns h for every hold request.
+func nodeWithHold(h *fakeHold) *fakeNode {
+	n := newFakeNode()
+	n.hold = func(ctx context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		out := grantedResult(c)
+		out.TTL, out.Lease = 15*time.Second, clientLeaseID
+		return h, out, nil
+	}
+	return n
+}
+
+var (
+	waiting = locks.HoldState{ClaimState: lease.Waiting, Position: 2, TTL: 15 * time.Second}
+	holding = locks.HoldState{ClaimState: lease.Holding, Token: 17, TTL: 15 * time.Second,
+		ValidFor: 14960 * time.Millisecond}
+)
+
+// manualClock is a clock that only the test advances.
+type manualClock struct{ at atomic.Int64 }
+
+func (c *manualClock) Monotonic() time.Duration { return time.Duration(c.at.Load()) }
+func (c *manualClock) Boot() time.Duration      { return time.Duration(c.at.Load()) }
+func (c *manualClock) advance(d time.Duration)  { c.at.Add(int64(d)) }
+
+// streamClient reads a stream line by line over a real connection.
+type streamClient struct {
+	t    *testing.T
+	conn net.Conn
+	resp *http.Response
+	in   *bufio.Reader
+}
+
+func dialStream(t *testing.T, addr, raw string) *streamClient {
+	t.Helper()
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return startStream(t, conn, raw)
+}
+
+// startStream sends a request over conn and reads the response headers.
+func startStream(t *testing.T, conn net.Conn, raw string) *streamClient {
+	t.Helper()
+	t.Cleanup(func() { conn.Close() })
+	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.WriteString(conn, raw); err != nil {
+		t.Fatal(err)
+	}
+	method, _, _ := strings.Cut(raw, " ")
+	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &streamClient{t, conn, resp, bufio.NewReader(resp.Body)}
+}
+
+func (c *streamClient) line() string {
+	c.t.Helper()
+	line, err := c.in.ReadString('\n')
+	if err != nil {
+		c.t.Fatalf("after %q: %v", line, err)
+	}
+	return strings.TrimSuffix(line, "\n")
+}
+
+func (c *streamClient) want(lines ...string) {
+	c.t.Helper()
+	for _, want := range lines {
+		if got := c.line(); got != want {
+			c.t.Fatalf("\n got %s\nwant %s", got, want)
+		}
+	}
+}
+
+func rawPost(path string, headers ...string) string {
+	return "POST " + path + " HTTP/1.1\r\nHost: localhost\r\n" + strings.Join(append(headers, ""), "\r\n") + "\r\n"
+}
+
+func TestHoldStream_ReportsStateTransitions(t *testing.T) {
+	for _, c := range []struct{ path, waits, holds string }{{"/v1/locks/a/hold", "queued", "held"},
+		{"/v1/elections/a/hold", "standby", "leading"}} {
+		h, recorded, clock := newFakeHold(waiting), make(fakeRecorder, 10), new(manualClock)
+		clock.advance(time.Hour)
+		s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Recorder: recorded, Clock: clock}), rawPost(c.path))
+		if s.resp.StatusCode != 200 || s.resp.Header.Get("Content-Type") != "application/x-ndjson" ||
+			s.resp.Header.Get("Sidelock-Index") != "913" || s.resp.Header.Get("Sidelock-Node") != "n1" ||
+			s.resp.Header.Get("Cache-Control") != "no-store" {
+			t.Errorf("%d %v", s.resp.StatusCode, s.resp.Header)
+		}
+		s.want(`{"event":"` + c.waits + `","position":2,"lease":"` + clientLeaseID + `"}`)
+		h.update(func(s *locks.HoldState) { s.Position = 1 })
+		s.want(`{"event":"` + c.waits + `","position":1,"lease":"` + clientLeaseID + `"}`)
+		clock.advance(9 * time.Second)
+		h.update(func(s *locks.HoldState) { *s = holding })
+		s.want(`{"event":"` + c.holds + `","lease":"` + clientLeaseID +
+			`","token":17,"ttl_ms":15000,"at_ms":9000,"valid_for_ms":14960}`)
+		clock.advance(7461*time.Millisecond + 999*time.Microsecond)                 // reported times are rounded down
+		h.update(func(s *locks.HoldState) { s.ValidFor = 7499 * time.Millisecond }) // less than half is left
+		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":7499,"reason":"no_quorum"}`)
+		h.update(func(s *locks.HoldState) { s.RenewErr = raftnode.NoLeader }) // nothing new to report
+		h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 14*time.Second, lease.OK })
+		s.want(`{"event":"alive","at_ms":16461,"valid_for_ms":14000}`)
+		h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 6*time.Second, raftnode.NoLeader })
+		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":6000,"reason":"no_leader"}`)
+		h.update(func(s *locks.HoldState) { *s = locks.HoldState{Lost: "forced", Message: "stuck \"job\""} })
+		s.want(`{"event":"lost","reason":"forced","why":"stuck \"job\""}`)
+		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
+			t.Errorf("after the loss: %q %v", rest, err)
+		}
+		if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+			t.Errorf("ended %s", got)
+		}
+		for i := range 2 { // once each time the hold enters jeopardy, not once per frame
+			if got := receive(t, recorded); got != "jeopardy" {
+				t.Errorf("%d. what is counted: %s", i+1, got)
+			}
+		}
+		if got := receive(t, recorded); !strings.HasSuffix(got, "_hold ok") {
+			t.Errorf("counted after two jeopardies: %s", got)
+		}
+	}
+}
+
+// The sidecar is paused while it builds a frame.
+func TestHoldStream_SidecarPaused_ValidityIsNotExtended(t *testing.T) {
+	h, clock := newFakeHold(holding), new(manualClock)
+	n := newFakeNode()
+	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+		return &pausingHold{h, clock}, locks.TimedResult{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
+			Lease: clientLeaseID}}, nil
+	}
+	s := dialStream(t, serve(t, httpapi.Config{Node: n, Clock: clock}), rawPost("/v1/locks/a/hold"))
+	s.want(`{"event":"held","lease":"` + clientLeaseID + `","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`)
+}
+
+// pausingHold advances the clock by three seconds after each read of its state.
+type pausingHold struct {
+	*fakeHold
+	clock *manualClock
+}
+
+func (h *pausingHold) State() locks.HoldState {
+	defer h.clock.advance(3 * time.Second)
+	return h.fakeHold.State()
+}
+
+// A renewal must not be delayed until the next periodic frame.
+func TestHoldStream_Renewal_ReportedImmediately(t *testing.T) {
+	h := newFakeHold(holding)
+	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: new(manualClock)}), rawPost("/v1/locks/a/hold"))
+	s.line()
+	h.update(func(s *locks.HoldState) { s.ValidFor = 9 * time.Second }) // the client can compute this itself
+	h.update(func(s *locks.HoldState) { s.ValidFor = 20 * time.Second })
+	begin := time.Now()
+	s.want(`{"event":"alive","at_ms":0,"valid_for_ms":20000}`)
+	if took := time.Since(begin); took > httpapi.HoldKeepAliveInterval/2 {
+		t.Errorf("it heard after %v", took)
+	}
+}
+
+// The test uses a short TTL, so the interval is a third of it. The default of five seconds would take too long.
+func TestHoldStream_Idle_SendsKeepAlives(t *testing.T) {
+	t.Parallel()
+	h := newFakeHold(locks.HoldState{ClaimState: lease.Holding, Token: 17, TTL: time.Second,
+		ValidFor: 990 * time.Millisecond})
+	n := nodeWithHold(h)
+	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+		return h, locks.TimedResult{Result: lease.Result{Index: 913, TTL: time.Second}}, nil
+	}
+	s := dialStream(t, serve(t, httpapi.Config{Node: n, Clock: new(manualClock)}), rawPost("/v1/locks/a/hold?ttl=1s"))
+	s.line()
+	for range 3 {
+		begin := time.Now()
+		s.want(`{"event":"alive","at_ms":0,"valid_for_ms":990}`)
+		if took := time.Since(begin); took > 900*time.Millisecond {
+			t.Errorf("silent for %v", took)
+		}
+	}
+}
+
+func TestHoldStream_SSE_CarriesSameFrames(t *testing.T) {
+	h := newFakeHold(holding)
+	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: new(manualClock)}),
+		rawPost("/v1/locks/a/hold", "Accept: text/html, text/event-stream;q=0.9"))
+	if got := s.resp.Header.Get("Content-Type"); got != "text/event-stream" {
+		t.Errorf("content type %s", got)
+	}
+	s.want("event: held", `data: {"event":"held","lease":"`+clientLeaseID+
+		`","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`, "")
+}
+
+// Only a close by the client itself releases the lock (P21).
+func TestHoldStream_Closed_ReleaseDependsOnCause(t *testing.T) {
+	for _, c := range []struct {
+		what  string
+		begin locks.HoldState
+		end   func(*streamClient, *fakeHold)
+		want  string
+	}{
+		{"the client closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told true, latest true"},
+		{"the client is killed with bytes unread", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).SetLinger(0); s.conn.Close() }, "by client, told true, latest true"},
+		{"the client closes its half", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).CloseWrite() }, "by client, told true, latest true"},
+		{"the client leaves the line", waiting, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told false, latest true"},
+		{"a proxy in between closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by sidecar, told true, latest false"},
+		{"the sidecar drains", holding, func(_ *streamClient, h *fakeHold) { h.update(func(s *locks.HoldState) { s.Closing = true }) }, "by sidecar, told true, latest true"},
+		{"it is lost", waiting, func(_ *streamClient, h *fakeHold) {
+			h.update(func(s *locks.HoldState) { *s = locks.HoldState{Lost: locks.WaitTimeout} })
+		}, "by sidecar, told false, latest true"},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			h := newFakeHold(c.begin)
+			var headers []string
+			if strings.Contains(c.what, "proxy") {
+				headers = []string{"Via: 1.1 somebody"}
+			}
+			s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold", headers...))
+			s.line()
+			c.end(s, h)
+			if got := receive(t, h.ended); got != c.want {
+				t.Errorf("ended %s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+// A client that closes its sending side and keeps reading must be notified that the sidecar is releasing its claim.
+func TestHoldStream_ClientHalfCloses_SendsLost(t *testing.T) {
+	for what, begin := range map[string]locks.HoldState{"holder": holding, "waiter": waiting} {
+		t.Run(what, func(t *testing.T) {
+			h := newFakeHold(begin)
+			s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold"))
+			s.line()
+			if err := s.conn.(*net.TCPConn).CloseWrite(); err != nil {
+				t.Fatal(err)
+			}
+			s.want(`{"event":"lost","reason":"disconnected"}`)
+			if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
+				t.Errorf("then %q, %v", rest, err)
+			}
+			receive(t, h.ended)
+		})
+	}
+}
+
+// The request was read too late, and its client may hold the lock through another sidecar by now.
+func TestHoldStream_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
+	for what, hangUp := range map[string]func(*net.TCPConn) error{
+		"closed": (*net.TCPConn).Close,
+		"reset":  func(c *net.TCPConn) error { _ = c.SetLinger(0); return c.Close() },
+	} {
+		t.Run(what, func(t *testing.T) {
+			h := newFakeHold(holding)
+			n := newFakeNode()
+			arrived, goOn := make(chan struct{}), make(chan struct{})
+			n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+				close(arrived)
+				<-goOn // the sidecar was paused or partitioned
+				return h, locks.TimedResult{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
+					Lease: clientLeaseID}}, nil
+			}
+			conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: n}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.WriteString(conn, rawPost("/v1/locks/a/hold")); err != nil {
+				t.Fatal(err)
+			}
+			receive(t, arrived)
+			if err := hangUp(conn.(*net.TCPConn)); err != nil {
+				t.Fatal(err)
+			}
+			close(goOn)
+			if got := receive(t, h.ended); got != "by client, told false, latest false" {
+				t.Errorf("ended %s", got)
+			}
+		})
+	}
+}
+
+func TestHoldStream_ServerClosed_ReleasesNothing(t *testing.T) {
+	for what, watch := range map[string]func(net.Listener) net.Listener{
+		"watched": httpapi.TrackingListener, "not watched": func(l net.Listener) net.Listener { return l },
+	} {
+		t.Run(what, func(t *testing.T) { closeServer(t, watch) })
+	}
+}
+
+func closeServer(t *testing.T, watch func(net.Listener) net.Listener) {
+	h := newFakeHold(holding)
+	bare, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := watch(bare)
+	server := httpapi.NewServer(httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler(), nil, nil)
+	go func() { _ = server.Serve(l) }()
+	s := dialStream(t, l.Addr().String(), rawPost("/v1/locks/a/hold"))
+	s.line()
+	server.Close()
+	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+		t.Errorf("ended %s", got)
+	}
+}
+
+// A client may have a short timeout for the response headers.
+func TestStream_SendsHeadersBeforeFirstFrame(t *testing.T) {
+	n := newFakeNode()
+	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+		return fakeSubscription{make(chan events.Delivery)}, nil
+	}
+	begin := time.Now()
+	dialStream(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events?after=913.1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	if took := time.Since(begin); took > httpapi.EventsKeepAliveInterval/2 {
+		t.Errorf("answered after %v", took)
+	}
+}
+
+// The client reads nothing while frames keep coming.
+func TestHoldStream_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
+	t.Parallel()
+	h := newFakeHold(waiting)
+	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold"))
+	stop := make(chan struct{})
+	defer close(stop)
+	go h.keepChanging(stop)
+	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
+		t.Errorf("ended %s", got)
+	}
+	s.conn.Close()
+}
+
+func TestHoldStream_Rejected_ReturnsOrdinaryProblem(t *testing.T) {
+	n := newFakeNode() // grants no hold
+	h := httpapi.New(httpapi.Config{Node: n}).Handler()
+	resp := doRequest(t, h, formRequest("POST", "/v1/locks/a/hold", "wait=0&ttl=1m"))
+	if resp.StatusCode != 423 || n.waited != 0 {
+		t.Errorf("status %d, waits %v", resp.StatusCode, n.waited)
+	}
+	doRequest(t, h, formRequest("POST", "/v1/locks/a/hold", ""))
+	if n.waited >= 0 {
+		t.Errorf("waits %v, and without limit by default", n.waited)
+	}
+	doRequest(t, h, formRequest("POST", "/v1/elections/a/hold", "wait=3s&value=v"))
+	if c := n.lastCommand(t); n.waited != 3*time.Second || c.Space != lease.Elections || c.Value != "v" || c.Limit != 1 ||
+		c.Attempt == 0 {
+		t.Errorf("waits %v: %+v", n.waited, c)
+	}
+	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+		return nil, locks.TimedResult{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "cut off"}
+	}
+	resp = doRequest(t, h, formRequest("POST", "/v1/locks/a/hold", "lease="+clientLeaseID))
+	var p struct{ Code, Lease string }
+	if err := json.NewDecoder(resp.Body).Decode(&p); err != nil || resp.StatusCode != 504 || p.Lease != clientLeaseID {
+		t.Errorf("status %d, %+v %v", resp.StatusCode, p, err)
+	}
+}
+
+// fillStreams opens as many holds as the API accepts, each from a different address. stop closes them.
+func fillStreams(t *testing.T, api http.Handler) (stop func()) {
+	t.Helper()
+	const most = httpapi.MaxStreams - httpapi.MaxStreams/8
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	begun := make(chan struct{}, most)
+	for i := range most {
+		all.Go(func() {
+			w := &notifyingWriter{ResponseRecorder: httptest.NewRecorder(), first: begun}
+			api.ServeHTTP(w, fromAddress(i, formRequest("POST", "/v1/locks/a/hold", "").WithContext(ctx)))
+		})
+	}
+	for range most {
+		receive(t, begun)
+	}
+	return func() { cancel(); all.Wait() }
+}
+
+// fromAddress assigns one of 1,000 caller addresses to a request.
+func fromAddress(i int, r *http.Request) *http.Request {
+	r.RemoteAddr = fmt.Sprintf("10.0.%d.%d:1", i/250, i%250)
+	return r
+}
+
+func TestStreams_CountIsLimited(t *testing.T) {
+	h := newFakeHold(holding)
+	h.ended = make(chan string, httpapi.MaxStreams+1)
+	api := httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler()
+	stop := fillStreams(t, api)
+	for _, r := range []*http.Request{formRequest("POST", "/v1/locks/a/hold", ""), formRequest("GET", "/v1/events", "")} {
+		if resp := doRequest(t, api, r); resp.StatusCode != 429 || resp.Header.Get("Retry-After") == "" {
+			t.Errorf("%s: status %d", r.URL.Path, resp.StatusCode)
+		}
+	}
+	stop()
+	if resp := doRequest(t, api, formRequest("GET", "/v1/events", "")); resp.StatusCode == 429 {
+		t.Error("streams that ended still count")
+	}
+}
+
+// A sidecar has restarted, and waiters have reconnected before the lock's holder.
+func TestStreams_Full_HolderResumes(t *testing.T) {
+	h := newFakeHold(holding)
+	h.ended = make(chan string, httpapi.MaxStreams+1)
+	node := nodeWithHold(h)
+	node.query = func(_ context.Context, ask lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		held := lease.Claim{Space: lease.Locks, Name: "a", State: lease.Holding}
+		if ask.Lease != clientLeaseID {
+			held.State = lease.Waiting
+		}
+		return lease.QueryResult{Lease: &lease.Result{Claims: []lease.Claim{held}}}, locks.ReadInfo{}, nil
+	}
+	api := httpapi.New(httpapi.Config{Node: node}).Handler()
+	defer fillStreams(t, api)()
+	waits := strings.Repeat("w", len(clientLeaseID))
+	if resp := doRequest(t, api, fromAddress(999, formRequest("POST", "/v1/locks/a/hold", "lease="+waits))); resp.StatusCode != 429 {
+		t.Errorf("a lease that waits: status %d", resp.StatusCode)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	begun := make(chan struct{}, 1)
+	var resumed sync.WaitGroup
+	resumed.Go(func() {
+		w := &notifyingWriter{ResponseRecorder: httptest.NewRecorder(), first: begun}
+		api.ServeHTTP(w, fromAddress(999, formRequest("POST", "/v1/locks/a/hold", "lease="+clientLeaseID).WithContext(ctx)))
+	})
+	receive(t, begun)
+	cancel()
+	resumed.Wait()
+}
+
+func TestStreams_OneCaller_CannotExhaustLimit(t *testing.T) {
+	h := newFakeHold(holding)
+	h.ended = make(chan string, httpapi.MaxStreams+1)
+	api := httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler()
+	ctx, cancel := context.WithCancel(t.Context())
+	begun, refused := make(chan struct{}, httpapi.MaxStreams), make(chan int, httpapi.MaxStreams)
+	var all sync.WaitGroup
+	for range httpapi.MaxStreams {
+		all.Go(func() {
+			w := &notifyingWriter{ResponseRecorder: httptest.NewRecorder(), first: begun}
+			api.ServeHTTP(w, formRequest("POST", "/v1/locks/a/hold", "").WithContext(ctx))
+			if w.Code == 429 {
+				refused <- w.Code
+			}
+		})
+	}
+	receive(t, refused)
+	answered := make(chan struct{}, 1)
+	other := &notifyingWriter{ResponseRecorder: httptest.NewRecorder(), first: answered}
+	all.Go(func() {
+		api.ServeHTTP(other, fromAddress(1, formRequest("POST", "/v1/locks/a/hold", "").WithContext(ctx)))
+	})
+	receive(t, answered)
+	cancel()
+	all.Wait()
+	if other.Code != 200 {
+		t.Errorf("another caller gets status %d", other.Code)
+	}
+}
+
+// Event streams and blocking queries must not prevent other clients from acquiring locks.
+func TestWatches_AtLimit_HoldsStillAdmitted(t *testing.T) {
+	const connections = 64
+	n, begun := nodeWithHold(newFakeHold(locks.HoldState{Lost: "forced"})), make(chan struct{}, connections)
+	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+		begun <- struct{}{}
+		return fakeSubscription{make(chan events.Delivery)}, nil
+	}
+	n.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		begun <- struct{}{}
+		<-ctx.Done()
+		return lease.QueryResult{Info: &lease.ResourceInfo{Name: q.Name}}, locks.ReadInfo{}, nil
+	}
+	api := httpapi.New(httpapi.Config{Node: n, Connections: connections}).Handler()
+	ctx, stop := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	ask := func(ctx context.Context, from, method, target string) int {
+		r, w := formRequest(method, target, "").WithContext(ctx), httptest.NewRecorder()
+		r.RemoteAddr = from + ":1"
+		api.ServeHTTP(w, r)
+		return w.Code
+	}
+	brief, cancel := context.WithTimeout(ctx, 5*time.Second) // in case a request above the limit is served after all
+	defer cancel()
+	const most, share = connections / 4, connections / 4 * 3 / 4
+	for i := range most {
+		target, from := "/v1/events", "10.0.0.1"
+		if i%2 == 1 {
+			target = "/v1/locks/a?index=1&wait=1h"
+		}
+		if i >= share {
+			if status := ask(brief, from, "GET", target); status != 429 {
+				t.Errorf("%s beyond its caller's share: status %d", target, status)
+			}
+			from = "10.0.0.2"
+		}
+		all.Go(func() { ask(ctx, from, "GET", target) })
+		receive(t, begun)
+	}
+	if status := ask(brief, "10.0.0.3", "GET", "/v1/locks/a?index=1&wait=1h"); status != 429 {
+		t.Errorf("one more long poll: status %d", status)
+	}
+	if status := ask(brief, "10.0.0.1", "POST", "/v1/locks/a/hold"); status != 200 {
+		t.Errorf("a hold: status %d", status)
+	}
+	stop()
+	all.Wait()
+}
+
+// notifyingWriter signals the first write to it.
+type notifyingWriter struct {
+	*httptest.ResponseRecorder
+	first chan<- struct{}
+	once  sync.Once
+}
+
+func (w *notifyingWriter) Write(b []byte) (int, error) {
+	w.once.Do(func() { w.first <- struct{}{} })
+	return w.ResponseRecorder.Write(b)
+}

@@ -1,0 +1,233 @@
+package httpapi_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/test/support/apitest"
+)
+
+// keysFileWithout returns apitest.KeysFile without the named key.
+func keysFileWithout(t *testing.T, name string) []byte {
+	t.Helper()
+	var lines []string
+	for line := range strings.Lines(apitest.KeysFile) {
+		if !strings.Contains(line, "name: "+name+",") {
+			lines = append(lines, line)
+		}
+	}
+	file := strings.Join(lines, "")
+	if file == apitest.KeysFile {
+		t.Fatalf("there is no key %s", name)
+	}
+	return []byte(file)
+}
+
+func loadKeys(t *testing.T, ring *keys.Keyring, file []byte) {
+	t.Helper()
+	if err := ring.Load(file); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// As in a drain, nothing that the client holds is released. The client is rejected when it reconnects.
+func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
+	for what, after := range map[string]func(*testing.T) []byte{
+		"removed": func(t *testing.T) []byte { return keysFileWithout(t, "team") },
+		"given less": func(*testing.T) []byte {
+			return []byte(strings.Replace(apitest.KeysFile, "[read, write]", "[read]", 1))
+		},
+		"given one name": func(*testing.T) []byte {
+			return []byte(strings.Replace(apitest.KeysFile, "team-a, shared.config", "team-a.x", 1))
+		},
+		"another's place": func(*testing.T) []byte {
+			return []byte(strings.Replace(apitest.KeysFile, apitest.TeamKey, apitest.TeamKey+"x", 1))
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			ring := newKeyring(t, apitest.KeysFile)
+			h := newFakeHold(holding)
+			node := nodeWithHold(h)
+			node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+				return fakeSubscription{make(chan events.Delivery)}, nil
+			}
+			addr := serve(t, httpapi.Config{Node: node, Keys: ring})
+			events := dialStream(t, addr, rawGet("/v1/events", apitest.TeamKey))
+			others := dialStream(t, addr, rawGet("/v1/events", apitest.EveryKey))
+			s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
+			s.line()
+			loadKeys(t, ring, []byte(apitest.KeysFile+"# nothing else\n"))
+			loadKeys(t, ring, after(t))
+			if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+				t.Errorf("ended %s", got)
+			}
+			for _, ended := range []*streamClient{s, events} {
+				if rest, err := io.ReadAll(ended.in); err != nil || len(rest) > 0 {
+					t.Errorf("after its key was gone: %q %v", rest, err)
+				}
+			}
+			again := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
+			if status := again.resp.StatusCode; status != 401 && status != 403 {
+				t.Errorf("who comes back is answered %d", status)
+			}
+			select {
+			case err := <-readAsync(others):
+				t.Errorf("the stream of another key ended too: %v", err)
+			case <-time.After(50 * time.Millisecond):
+			}
+		})
+	}
+}
+
+func rawGet(path, key string) string {
+	return "GET " + path + " HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer " + key + "\r\n\r\n"
+}
+
+// readAsync reads from the stream in the background, and reports the result once there is data or the stream is
+// closed.
+func readAsync(s *streamClient) <-chan error {
+	end := make(chan error, 1)
+	go func() {
+		_, err := s.in.ReadByte()
+		end <- fmt.Errorf("read: %w", err)
+	}()
+	return end
+}
+
+// A queued request leaves the queue as if its client had disconnected, and is promised nothing. A blocking read gets
+// an error that gives the reason.
+func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
+	for _, c := range []struct {
+		what, method, target string
+		granted              bool // at the last moment
+		status               int
+		code                 string
+	}{
+		{"an acquire", "POST", "/v1/locks/team-a?wait=24h", false, 504, "outcome_unknown"},
+		{"an acquire that was granted meanwhile", "POST", "/v1/locks/team-a?wait=24h", true, 504, "outcome_unknown"},
+		{"a standby", "PUT", "/v1/elections/team-a?wait=24h&lease=" + clientLeaseID, false, 504, "outcome_unknown"},
+		{"a long poll", "GET", "/v1/locks/team-a?index=5&wait=24h", false, 401, "unauthenticated"},
+		{"a local long poll, which is answered", "GET", "/v1/locks/team-a?index=5&wait=24h&consistency=local", true, 401, "unauthenticated"},
+	} {
+		t.Run(c.what, func(t *testing.T) {
+			ring := newKeyring(t, apitest.KeysFile)
+			waits, causes := make(chan struct{}), make(chan error, 1)
+			wait := func(ctx context.Context) error {
+				close(waits)
+				<-ctx.Done()
+				causes <- context.Cause(ctx)
+				return &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "the caller hung up", Err: ctx.Err()}
+			}
+			node := newFakeNode()
+			node.acquire = func(ctx context.Context, command lease.Command, _ time.Duration) (locks.TimedResult, error) {
+				err := wait(ctx)
+				if c.granted {
+					return grantedResult(command), nil
+				}
+				return locks.TimedResult{}, err
+			}
+			node.do = func(ctx context.Context, _ lease.Command) (locks.TimedResult, error) {
+				return locks.TimedResult{}, wait(ctx)
+			}
+			node.query = func(ctx context.Context, _ lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo,
+				error) {
+				err := wait(ctx)
+				if c.granted {
+					err = nil
+				}
+				return lease.QueryResult{Index: 9, Info: &lease.ResourceInfo{Name: "team-a"}}, locks.ReadInfo{Index: 9}, err
+			}
+			h := httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler()
+			w, done := httptest.NewRecorder(), make(chan struct{})
+			r := withKey(formRequest(c.method, c.target, ""), apitest.TeamKey)
+			go func() { defer close(done); h.ServeHTTP(w, r) }()
+			receive(t, waits)
+			loadKeys(t, ring, keysFileWithout(t, "reader")) // revoke an unrelated key
+			select {
+			case err := <-causes:
+				t.Fatalf("the wait ended because of another key: %v", err)
+			case <-time.After(30 * time.Millisecond):
+			}
+			loadKeys(t, ring, keysFileWithout(t, "team"))
+			if err := receive(t, causes); err != context.Canceled {
+				t.Errorf("the wait ended with %v: the node must take it for one who hung up", err)
+			}
+			receive(t, done)
+			resp := w.Result()
+			openAPIChecker(t).Validate(t, r, resp)
+			d := decodeProblem(t, resp)
+			if resp.StatusCode != c.status || d.Code != c.code ||
+				!strings.Contains(d.Detail, "was removed, or given other rights") || c.status == 504 && d.Lease == "" {
+				t.Errorf("%d %+v", resp.StatusCode, d)
+			}
+		})
+	}
+}
+
+func TestKey_Expired_IsRejectedAndClosesStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // fake time starts at 2000-01-01
+		file := strings.Replace(apitest.KeysFile, "{name: team,", "{name: team, expires: 2000-01-03,", 1)
+		ring := newKeyring(t, file)
+		var audit bytes.Buffer
+		h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring,
+			Audit: slog.New(slog.NewTextHandler(&audit, nil))}).Handler()
+		life := ring.Find(apitest.TeamKey).Context
+		request := func() *http.Response {
+			return doRequest(t, h, withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey))
+		}
+		if status, soon := request().StatusCode, ring.ExpiryWarning(time.Now()); status != 200 || life.Err() != nil ||
+			!strings.Contains(soon, "team on 2000-01-03") {
+			t.Errorf("before: %d, %v, %q", status, life.Err(), soon)
+		}
+		time.Sleep(48 * time.Hour)
+		synctest.Wait()
+		resp := request()
+		if d := decodeProblem(t, resp); resp.StatusCode != 401 || !strings.Contains(d.Detail, "team expired at 2000-01-03T00:00:00Z") {
+			t.Errorf("after: %d %s", resp.StatusCode, d.Detail)
+		}
+		if want := "msg=refused key=team from=192.0.2.1 call=lock_get name=team-a code=unauthenticated"; !strings.Contains(
+			audit.String(), want) {
+			t.Errorf("no %q in %s", want, audit.String())
+		}
+		if soon := ring.ExpiryWarning(time.Now()); life.Err() == nil || soon != "" {
+			t.Errorf("its streams go on: %v; %q", life.Err() == nil, soon)
+		}
+	})
+}
+
+// All requests use the same connection, which stays open.
+func TestKeyReload_AppliesNewKeysAndIgnoresInvalidFile(t *testing.T) {
+	ring := newKeyring(t, string(keysFileWithout(t, "team")))
+	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring}).Handler()
+	status := func() int {
+		return doRequest(t, h, withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey)).StatusCode
+	}
+	if got := status(); got != 401 {
+		t.Errorf("before: %d", got)
+	}
+	loadKeys(t, ring, []byte(apitest.KeysFile))
+	if got := status(); got != 200 {
+		t.Errorf("a new key: %d", got)
+	}
+	if err := ring.Load([]byte("keys: [")); err == nil {
+		t.Error("a broken file is accepted")
+	}
+	if got := status(); got != 200 {
+		t.Errorf("after a broken file: %d", got)
+	}
+}

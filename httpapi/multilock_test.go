@@ -1,0 +1,77 @@
+package httpapi_test
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/test/support/apitest"
+)
+
+func TestMultiLock_Names_AreSortedAndReturned(t *testing.T) {
+	node := newFakeNode()
+	h := httpapi.New(httpapi.Config{Node: node}).Handler()
+	resp := doRequest(t, h, formRequest("POST", "/v1/locks", "names=b,c,a&wait=1m"))
+	var grant api.LockGrant
+	if err := json.NewDecoder(resp.Body).Decode(&grant); err != nil || resp.StatusCode != 201 {
+		t.Fatal(resp.StatusCode, err)
+	}
+	want := []string{"a", "b", "c"}
+	if c := node.lastCommand(t); !slices.Equal(c.Names(), want) || !slices.Equal(grant.Names, want) || grant.Name != "a" || !c.Wait {
+		t.Errorf("%v became %+v", c.Names(), grant)
+	}
+}
+
+func TestMultiLock_HoldWithoutWait_WaitsOneMinute(t *testing.T) {
+	node := newFakeNode()
+	waits := make(chan time.Duration, 3)
+	node.hold = func(_ context.Context, _ lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
+		waits <- wait
+		return nil, locks.TimedResult{Result: lease.Result{Code: lease.LockHeld}}, nil
+	}
+	c := openPipeline(t, serve(t, httpapi.Config{Node: node}))
+	for wait, want := range map[string]time.Duration{"": time.Minute, `,"wait":"0s"`: 0, `,"wait":"5s"`: 5 * time.Second} {
+		c.send(`{"id":1,"do":"hold","names":["a","b"]` + wait + `}`)
+		c.wantResponse(1, 423)
+		if got := receive(t, waits); got != want {
+			t.Errorf("%s: waits for %v", wait, got)
+		}
+	}
+}
+
+func TestMultiLock_OneNameOutOfScope_IsForbidden(t *testing.T) {
+	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)}).Handler()
+	for names, want := range map[string]int{"team-a.x,team-a.y": 201, "team-a.x,team-b": 403} {
+		if resp := doRequest(t, h, withKey(formRequest("POST", "/v1/locks", "names="+names), apitest.TeamKey)); resp.StatusCode != want {
+			t.Errorf("%s: %d, want %d", names, resp.StatusCode, want)
+		}
+	}
+}
+
+func TestMultiLock_Pipeline_AcceptsNames(t *testing.T) {
+	n := newFakeNode()
+	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+	c.send(`{"id":1,"do":"acquire","names":["b","a"],"lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, 201, "name", "a", "names", "[a b]")
+	if got := n.lastCommand(t); !slices.Equal(got.Names(), []string{"a", "b"}) {
+		t.Errorf("%v", got)
+	}
+	for line, code := range map[string]string{
+		`{"id":2,"do":"hold","names":["b","a"],"name":"a"}`:  "invalid_request",
+		`{"id":2,"do":"hold","names":["b","a"],"wait":"2m"}`: "invalid_wait",
+		`{"id":2,"do":"acquire","names":["a","a"]}`:          "invalid_name",
+		`{"id":2,"do":"renew","names":["a","b"]}`:            "invalid_request",
+		`{"id":2,"do":"hold","names":"a,b"}`:                 "invalid_name",
+		`{"id":2,"do":"hold","names":["a",5]}`:               "invalid_name",
+		`{"id":2,"do":"hold","names":["a,b","c"]}`:           "invalid_name",
+	} {
+		c.send(line)
+		c.wantResponse(2, 400, "code", code)
+	}
+}

@@ -1,0 +1,200 @@
+package bootstrap
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// stubProber returns a fixed status for each address.
+type stubProber map[string]Status
+
+var _ Prober = stubProber{}
+
+func (c stubProber) Probe(_ context.Context, addr string, _ Status) (Status, error) {
+	s, ok := c[addr]
+	if !ok {
+		return Status{}, errNet
+	}
+	if s.ID == foreignNode.ID {
+		return Status{}, ErrClusterNameMismatch
+	}
+	return s, nil
+}
+
+// foreignNode is a node with a different cluster name.
+var foreignNode = Status{ID: "stranger"}
+
+// recordingStore is a Store that only records promises.
+type recordingStore struct{ promises []Promise }
+
+var _ Store = (*recordingStore)(nil)
+
+func (p *recordingStore) Load() (*Promise, string, error) { return nil, "", nil }
+func (p *recordingStore) SavePromise(q Promise, _ map[string]Label) error {
+	p.promises = append(p.promises, q)
+	return nil
+}
+func (p *recordingStore) SaveJoined(Promise) error { return nil }
+func (p *recordingStore) Unbind() error            { return nil }
+
+func freshStatus(id string, union ...string) Status {
+	return Status{Protocol: ProtocolVersion, ID: id, Instance: id, Name: id, Address: id + ":1", ClusterSize: 3, Voters: 3,
+		Phase: Fresh, Candidates: []string{id + ":1"}, Union: union}
+}
+
+func withPromise(s Status, nodes ...string) Status {
+	p := Promise{Nodes: nodes, Voters: 3}
+	s.Phase, s.Promise = Promised, &p
+	return s
+}
+
+// Each case runs node a for a minute against fixed responses from its peers b and c.
+func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
+	all := []string{"a:1", "b:1", "c:1"}
+	b, c := freshStatus("b", all...), freshStatus("c", all...)
+	writing := c
+	writing.Phase = Writing
+	bigger := c
+	bigger.ClusterSize = 4
+	older := c
+	older.Protocol = 1
+	existing, partial, joining := c, c, c
+	existing.JoinOnly = true
+	namesake := c
+	namesake.Name = "b"
+	partial.Incomplete = "cannot look --join up: no such host"
+	joining.Phase, joining.ClusterID = Joining, "another"
+	later := withPromise(b, "a", "b", "c")
+	later.Promise.Level = 1
+	for what, tc := range map[string]struct {
+		net   stubProber
+		why   string
+		allow bool
+	}{
+		"all agree":             {net: stubProber{"b:1": b, "c:1": c}, allow: true, why: "waiting for the same promise of b"},
+		"one has promised it":   {net: stubProber{"b:1": withPromise(b, "a", "b", "c"), "c:1": c}, allow: true, why: "promise of c"},
+		"unreachable":           {net: stubProber{"b:1": b}, why: "c:1"},
+		"other union":           {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): knows of other candidates: a:1, b:1, c:1, d:1"},
+		"writing":               {net: stubProber{"b:1": b, "c:1": writing}, why: "is writing"},
+		"other size":            {net: stubProber{"b:1": b, "c:1": bigger}, why: "--cluster-size"},
+		"two of one name":       {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; give each its own --node"},
+		"other protocol":        {net: stubProber{"b:1": b, "c:1": older}, why: "version 1"},
+		"one waits for a group": {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the others to --join; 1 more wait"},
+		"other cluster name": {net: stubProber{"b:1": b, "c:1": foreignNode},
+			why: "2 of 3 nodes found; c:1 belongs to another cluster name: give all the same --cluster-name"},
+		"one knows not all":     {net: stubProber{"b:1": b, "c:1": partial}, why: "c (c at c:1): cannot look --join up: no such host"},
+		"one has met a group":   {net: stubProber{"b:1": b, "c:1": joining}, why: "asks cluster another"},
+		"too few":               {net: stubProber{"b:1": b, "c:1": b}, why: "2 of 3"},
+		"copied":                {net: stubProber{"b:1": b, "c:1": freshStatus("a", all...)}, why: "copied"},
+		"promised another list": {net: stubProber{"b:1": withPromise(b, "a", "b", "z"), "c:1": c}, why: "does not fit"},
+		"promised without us":   {net: stubProber{"b:1": withPromise(b, "b", "c", "z"), "c:1": c}, why: "without this node"},
+		"promised later level":  {net: stubProber{"b:1": later, "c:1": c}, why: "does not fit"},
+		"listed node missing":   {net: stubProber{"b:1": withPromise(b, "a", "b", "c")}, why: "c:1"},
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				k := &recordingStore{}
+				f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), ClusterSize: 3, Voters: 3}, k, tc.net)
+				if err != nil {
+					t.Fatal(err)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				_, err = f.Run(ctx)
+				if err == nil || !strings.Contains(f.WaitReason(), tc.why) || !strings.Contains(err.Error(), tc.why) {
+					t.Errorf("%v\nwaiting: %s", err, f.WaitReason())
+				}
+				if (len(k.promises) > 0) != tc.allow {
+					t.Errorf("promises: %v", k.promises)
+				}
+			})
+		})
+	}
+}
+
+// One of two nodes has decided to promise, but its disk hangs. Two more nodes with lower IDs arrive and must not
+// bootstrap their own cluster.
+func TestDecide_PeerWritingPromise_IsNotFresh(t *testing.T) {
+	runSim(t, func(t *testing.T, w *simNetwork) {
+		for i, id := range []string{"n_c", "n_d", "n_a", "n_b"} {
+			n := w.add(id, 2, 2, addrOf(0), addrOf(1))
+			if i < 2 {
+				n.extraWriteDelay = 20 * time.Second
+			}
+		}
+		w.nodes[0].start(t)
+		w.nodes[1].start(t)
+		time.Sleep(DefaultStabilityWindow + 500*time.Millisecond)
+		if w.nodes[0].running().Status().Phase != Writing && w.nodes[1].running().Status().Phase != Writing {
+			t.Fatalf("nobody is writing: %s; %s", w.nodes[0].waitReason(), w.nodes[1].waitReason())
+		}
+		w.nodes[2].start(t)
+		w.nodes[3].start(t)
+		if !w.awaitBootstrapped(2, 3*time.Minute) || len(w.nodes[2].storedPromises())+len(w.nodes[3].storedPromises()) > 0 {
+			for _, n := range w.nodes {
+				t.Error(n.cfg.ID, n.storedPromises(), n.waitReason(), n.failure())
+			}
+		}
+	})
+}
+
+func TestUnion_ManyPeers_IsBounded(t *testing.T) {
+	f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range 3 * MaxUnion {
+		s := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i)))
+		if err := s.Validate(); err != nil || len(s.Union) > MaxUnion {
+			t.Fatalf("after %d: %v, union of %d", i, err, len(s.Union))
+		}
+	}
+}
+
+// refusingProber fails every probe with a dial error.
+type refusingProber struct{}
+
+func (refusingProber) Probe(_ context.Context, addr string, _ Status) (Status, error) {
+	return Status{}, fmt.Errorf("peer %s is not reachable: %w", addr, &net.OpError{Op: "dial", Net: "tcp", Err: errNet})
+}
+
+func TestWaitReason_UnreachableAddress_AppearsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("a:1", "b:1"), ClusterSize: 2, Voters: 2}, &recordingStore{},
+			refusingProber{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, _ = f.Run(ctx)
+		if want := "not all candidates agree: b:1: cannot be reached (" + errNet.Error() + ")"; f.WaitReason() != want {
+			t.Errorf("%s\nwant %s", f.WaitReason(), want)
+		}
+	})
+}
+
+// Every initial member must be able to read the log.
+func TestPromise_ReleasesDiffer_HasLowestLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := []string{"a:1", "b:1", "c:1"}
+		b, c, k := freshStatus("b", all...), freshStatus("c", all...), &recordingStore{}
+		b.Level, c.Level = 4, 2
+		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), ClusterSize: 3, Voters: 3, Level: 3}, k,
+			stubProber{"b:1": b, "c:1": c})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, _ = f.Run(ctx) // b and c never promise
+		if len(k.promises) != 1 || k.promises[0].Level != 2 {
+			t.Errorf("promised %+v", k.promises)
+		}
+	})
+}

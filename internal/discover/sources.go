@@ -1,0 +1,114 @@
+package discover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+	"time"
+)
+
+// staticSource returns a source for an address that needs no lookup.
+func staticSource(addr string) source {
+	return func(context.Context, Resolver) lookupResult { return lookupResult{addresses: []string{addr}} }
+}
+
+// hostSource returns a source for all IPv4 and IPv6 addresses of a name. It is not an error if the name has addresses
+// of only one family.
+//
+// The source first requests both families in one lookup, which stops at the first name in the search list that has
+// any address. A single-family lookup would continue to names outside the cluster and fail if those cannot be
+// resolved. However, the combined lookup returns nothing if either family fails, so the source then queries each
+// family separately: a running cluster can use a partial result.
+func hostSource(name string, port uint16) source {
+	lookup := func(ctx context.Context, r Resolver, network string) (addresses []string, err error) {
+		addrs, err := r.LookupNetIP(ctx, network, name)
+		for _, addr := range addrs {
+			addresses = append(addresses, netip.AddrPortFrom(addr.Unmap(), port).String())
+		}
+		return addresses, err
+	}
+	singleFamily := func(network string) source {
+		return func(ctx context.Context, r Resolver) lookupResult {
+			addresses, _ := lookup(ctx, r, network)
+			return lookupResult{addresses: addresses}
+		}
+	}
+	return func(ctx context.Context, r Resolver) lookupResult {
+		deadline, _ := ctx.Deadline() // always set by Find
+		bothCtx, cancel := context.WithTimeout(ctx, time.Until(deadline)*2/3)
+		defer cancel()
+		addresses, err := lookup(bothCtx, r, "ip")
+		dnsErr, _ := errors.AsType[*net.DNSError](err)
+		switch {
+		case err == nil && len(addresses) > 0:
+			return lookupResult{addresses: addresses}
+		case err == nil, dnsErr != nil && dnsErr.IsNotFound:
+			return lookupResult{errs: []error{fmt.Errorf("%s has no addresses: there is no such name, or nothing behind it yet", name)}}
+		}
+		found := lookupAll(ctx, r, singleFamily("ip4"), singleFamily("ip6"))
+		found.errs = []error{err}
+		return found
+	}
+}
+
+// srvSource returns a source for the SRV records of a name. Priorities and weights are ignored, because every target
+// is a potential peer.
+func srvSource(name string) source {
+	return func(ctx context.Context, r Resolver) lookupResult {
+		var errs []error
+		_, records, err := r.LookupSRV(ctx, "", "", name)
+		switch {
+		case err != nil:
+			errs = append(errs, err) // some of the records may still be valid
+		case len(records) == 0:
+			errs = append(errs, errors.New("there are no SRV records"))
+		}
+		if n := len(records); n > MaxAddresses {
+			records = records[:MaxAddresses]
+			errs = append(errs, fmt.Errorf("%d SRV records, at most %d are looked at", n, MaxAddresses))
+		}
+		var targets []source
+		for _, record := range records {
+			if record.Target == "." || record.Target == "" || record.Port == 0 {
+				errs = append(errs, fmt.Errorf("the SRV record with target %q and port %d is of no use", record.Target,
+					record.Port))
+				continue
+			}
+			targets = append(targets, hostSource(record.Target, record.Port))
+		}
+		found := lookupAll(ctx, r, targets...)
+		return lookupResult{found.addresses, append(found.errs, errs...)}
+	}
+}
+
+// fileSource returns a source for a file with one host:port per line.
+func fileSource(path string) source {
+	return func(context.Context, Resolver) (found lookupResult) {
+		content, err := os.ReadFile(path)
+		if err != nil {
+			return lookupResult{errs: []error{err}}
+		}
+		lineNum := 0
+		for line := range strings.Lines(string(content)) {
+			lineNum++
+			line, _, _ = strings.Cut(line, "#")
+			if line = strings.TrimSpace(line); line == "" {
+				continue
+			}
+			if err := checkAddress(line); err != nil {
+				found.errs = append(found.errs, fmt.Errorf("line %d: %w", lineNum, err))
+				continue
+			}
+			found.addresses = append(found.addresses, line)
+		}
+		if len(found.addresses)+len(found.errs) == 0 {
+			found.errs = []error{
+				errors.New("the file names no address: is it being written? Write another and rename it into place")}
+		}
+		return found
+	}
+}

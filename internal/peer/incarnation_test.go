@@ -1,0 +1,104 @@
+package peer
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/support/simnet"
+)
+
+// This tests rollback detection using only the remembered state of a node: which hellos may follow an earlier one,
+// and which may not.
+func TestVerifyIncarnation_ProgressGoesBackward_IsRejected(t *testing.T) {
+	was := Incarnation{Instance: "first", BootCount: 3, Term: 7, LastIndex: 50, Committed: 40}
+	for name, c := range map[string]struct {
+		now  Incarnation
+		want Code
+	}{
+		"the same process":                      {Incarnation{Instance: "first", BootCount: 3, Term: 7, LastIndex: 50, Committed: 40}, ""},
+		"a hello of it that overtook another":   {Incarnation{Instance: "first", BootCount: 3, Term: 6, LastIndex: 30, Committed: 20}, ""},
+		"started again":                         {Incarnation{Instance: "second", BootCount: 4, Term: 7, LastIndex: 50, Committed: 40}, ""},
+		"without what was never committed":      {Incarnation{Instance: "second", BootCount: 4, Term: 7, LastIndex: 40, Committed: 35}, ""},
+		"an earlier start":                      {Incarnation{Instance: "second", BootCount: 2, Term: 7, LastIndex: 50, Committed: 40}, CodeSuperseded},
+		"another process of the same start":     {Incarnation{Instance: "second", BootCount: 3, Term: 7, LastIndex: 50, Committed: 40}, CodeSuperseded},
+		"a term that it has forgotten":          {Incarnation{Instance: "second", BootCount: 4, Term: 6, LastIndex: 50, Committed: 40}, CodeRolledBack},
+		"an acknowledged entry that is missing": {Incarnation{Instance: "second", BootCount: 4, Term: 7, LastIndex: 39, Committed: 39}, CodeRolledBack},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := NewRegistry(nil)
+			hello := func(life Incarnation) Hello {
+				return Hello{Identity: Identity{NodeID: "n", Name: "web-0", Incarnation: life}}
+			}
+			if code, reason := l.verifyIncarnation(hello(was)); code != "" {
+				t.Fatalf("%s: %s", code, reason)
+			}
+			if code, reason := l.verifyIncarnation(hello(c.now)); code != c.want {
+				t.Errorf("%s (%s), want %q", code, reason, c.want)
+			}
+			if c.want != CodeRolledBack {
+				return
+			}
+			// No matter how far that process advances, it has forgotten a vote or an acknowledged entry.
+			c.now.Term, c.now.LastIndex = 99, 999
+			if code, _ := l.verifyIncarnation(hello(c.now)); code != CodeRolledBack {
+				t.Errorf("later it is %q", code)
+			}
+		})
+	}
+}
+
+// Of two live processes with the same identity, the second is rejected both by a node that is connected to the first
+// and by one that knows from the leader that it is alive.
+func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		near, far := net.Pipe()
+		defer near.Close()
+		defer far.Close()
+		first := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{Instance: "first", BootCount: 1}}}
+		second := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{Instance: "second", BootCount: 2}}}
+
+		direct := NewRegistry(nil)
+		direct.verifyIncarnation(first)
+		_, _, done := direct.trackConn(near, first)
+		if code, _ := direct.verifyIncarnation(second); code != CodeDuplicateNode {
+			t.Errorf("beside one that is heard: %q", code)
+		}
+		time.Sleep(2 * duplicateIdleTimeout)
+		if code, _ := direct.verifyIncarnation(second); code != "" {
+			t.Errorf("in place of one that fell silent: %q", code)
+		}
+		done()
+
+		viaLeader := NewRegistry(nil)
+		viaLeader.verifyIncarnation(first)
+		viaLeader.SetConnectedToLeader("n")
+		if code, _ := viaLeader.verifyIncarnation(second); code != CodeDuplicateNode {
+			t.Errorf("beside one that others hear: %q", code)
+		}
+	})
+}
+
+// Any caller gets a response to a probe, but the identity that it claims must not change the address of a node that
+// is alive elsewhere.
+func TestProbe_FromDuplicateNode_KeepsOriginalAddress(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		alive := func(instance string, boot uint64) func(*Config, *Identity) {
+			return func(_ *Config, id *Identity) {
+				id.NodeID, id.Incarnation = "id-a", Incarnation{Instance: instance, BootCount: boot}
+			}
+		}
+		b := openMux(t, n, "b", nil)
+		openMux(t, n, "a", alive("first", 1))
+		duplicate := openMux(t, n, "c", alive("second", 2))
+		b.Registry().SetEndpoint("id-a", Endpoint{Address: "a:5626", Name: "a"})
+		conn, _, err := duplicate.DialAddr(timeoutContext(t, time.Second), KindProbe, "b:5626")
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Close()
+		if e := b.Registry().Get("id-a"); e.Address != "a:5626" {
+			t.Errorf("the original is looked for at %s", e.Address)
+		}
+	})
+}

@@ -1,0 +1,118 @@
+package mtls
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A snapshot is an example of such a transfer.
+func TestConn_LargeFullDuplexTransfer_Succeeds(t *testing.T) {
+	a, b := startNode(t, "a", managerFromSecrets(t, oldSecret)), startNode(t, "b", managerFromSecrets(t, oldSecret))
+	c := a.mustDial(b)
+	c.SetDeadline(time.Now().Add(3 * waitTimeout))
+	sent, got := make([]byte, 8<<20), make([]byte, 8<<20)
+	rand.Read(sent)
+	failed := make(chan error, 1)
+	go func() { _, err := c.Write(sent); failed <- err }()
+	_, err := io.ReadFull(c, got)
+	must(t, err)
+	must(t, <-failed)
+	if !bytes.Equal(sent, got) {
+		t.Fatal("other bytes came back")
+	}
+}
+
+// Over a pipe, a close_notify would block until the other side read it.
+func TestConn_Close_DoesNotWaitForHungPeer(t *testing.T) {
+	s := managerFromSecrets(t, oldSecret)
+	left, right := net.Pipe()
+	accepted := make(chan net.Conn, 1)
+	go func() { c, _ := s.Server(t.Context(), right); accepted <- c }()
+	c, err := s.Client(t.Context(), left, "right")
+	must(t, err)
+	<-accepted // and never reads
+	began := time.Now()
+	must(t, c.Close())
+	if took := time.Since(began); took > time.Second {
+		t.Fatalf("took %v", took)
+	}
+}
+
+// The context aborts a handshake even if the connection has no deadline, but does not affect a connection whose
+// handshake has completed.
+func TestHandshake_ContextDone_Aborts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := deriveState([]string{oldSecret})
+		must(t, err)
+		tr := &Manager{}
+		tr.current.Store(s)
+		for name, shake := range map[string]func(context.Context, net.Conn) (net.Conn, error){
+			"server": tr.Server,
+			"client": func(ctx context.Context, c net.Conn) (net.Conn, error) { return tr.Client(ctx, c, "other") },
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			left, right := net.Pipe()
+			go io.Copy(io.Discard, right)
+			began := time.Now()
+			_, err := shake(ctx, left)
+			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "it hangs") ||
+				time.Since(began) != time.Second {
+				t.Errorf("%s: after %v: %v", name, time.Since(began), err)
+			}
+			cancel()
+			left.Close()
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		left, right := net.Pipe()
+		go func() {
+			if c, err := tr.Server(ctx, right); err == nil {
+				io.Copy(c, c)
+			}
+		}()
+		c, err := tr.Client(ctx, left, "other")
+		must(t, err)
+		synctest.Wait() // the server's handshake finishes after the client's
+		cancel()
+		must(t, ping(c))
+		c.Close()
+	})
+}
+
+func TestConn_TrafficIsEncrypted(t *testing.T) {
+	s := managerFromSecrets(t, oldSecret)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer l.Close()
+	b := startNode(t, "recognizable-name", s)
+	seen := make(chan []byte, 1)
+	go func() { // an eavesdropping proxy
+		from, err := l.Accept()
+		if err != nil {
+			return
+		}
+		to, err := net.Dial("tcp", b.addr())
+		if err != nil {
+			return
+		}
+		var captured bytes.Buffer
+		go func() { io.Copy(to, from); to.(*net.TCPConn).CloseWrite() }()
+		io.Copy(io.MultiWriter(from, &captured), to)
+		seen <- captured.Bytes()
+	}()
+	a := startNode(t, "a", s)
+	c, err := a.dialAt(b, l.Addr().String())
+	must(t, err)
+	c.Close()
+	captured := <-seen
+	if len(captured) < 500 || bytes.Contains(captured, []byte("ping")) || bytes.Contains(captured, []byte("recognizable")) {
+		t.Fatalf("%d bytes: %q", len(captured), captured)
+	}
+}

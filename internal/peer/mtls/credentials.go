@@ -1,0 +1,145 @@
+package mtls
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/internal/reload"
+)
+
+// Manager holds the credentials of one node, reloads them when they change, and decides which peers to accept. All
+// methods are safe for concurrent use.
+type Manager struct {
+	credentialKind string // describes the files in log messages
+	log            *slog.Logger
+	now            func() time.Time
+
+	current atomic.Pointer[tlsState]
+	stop    context.CancelFunc
+	done    <-chan struct{} // closed when the files are no longer watched
+
+	mu       sync.Mutex
+	onChange []func()
+}
+
+var _ peer.Security = (*Manager)(nil)
+
+// tlsState is an immutable snapshot of this node's certificate and the rules for verifying those of its peers.
+type tlsState struct {
+	secretIDs        []string // fingerprints of the secrets, the issuing one first; nil with certificates
+	caFile, certFile string   // empty with a secret
+
+	keyPair  tls.Certificate // with Leaf set
+	identity certIdentity    // the identity in keyPair; empty with a secret
+	roots    *x509.CertPool
+	now      func() time.Time // clock for checking certificate validity
+	server   *tls.Config
+	client   *tls.Config
+
+	worldReadable []string // secret files that all users can read
+	expiries      []Expiry
+}
+
+type Option func(*options)
+
+type options struct {
+	pollInterval time.Duration
+	now          func() time.Time
+}
+
+// FromSecret returns a Manager that trusts every node with one of the secrets in file. The file is reloaded after
+// every change until Close is called or ctx is done.
+func FromSecret(ctx context.Context, file string, log *slog.Logger, opts ...Option) (*Manager, error) {
+	return newManager(ctx, "peer secret", []string{file}, log, opts,
+		func(func() time.Time) (*tlsState, error) { return loadSecret(file) })
+}
+
+// FromCertificates returns a Manager that trusts the nodes of this node's cluster that have a certificate from a CA
+// in the file ca. The file cert contains this node's certificate followed by any intermediates, and the file key
+// contains its private key. All three are in PEM format, and are reloaded after every change until Close is called or
+// ctx is done.
+func FromCertificates(ctx context.Context, ca, cert, key string, log *slog.Logger, opts ...Option) (*Manager, error) {
+	return newManager(ctx, "peer certificate", []string{ca, cert, key}, log, opts, func(now func() time.Time) (*tlsState, error) {
+		return loadCertificates(ca, cert, key, now)
+	})
+}
+
+func newManager(ctx context.Context, kind string, files []string, log *slog.Logger, opts []Option,
+	load func(func() time.Time) (*tlsState, error)) (*Manager, error) {
+	o := options{pollInterval: reload.DefaultInterval, now: time.Now}
+	for _, set := range opts {
+		set(&o)
+	}
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	m := &Manager{credentialKind: kind, log: log, now: o.now, stop: cancel}
+	done, err := reload.Watch(ctx, o.pollInterval, files,
+		func() error { return m.load(func() (*tlsState, error) { return load(o.now) }) }, m.logWarnings)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	m.done = done
+	return m, nil
+}
+
+// Close stops watching the files and waits for running callbacks. The current credentials stay in effect.
+func (m *Manager) Close() {
+	m.stop()
+	<-m.done
+}
+
+// OnChange implements peer.Security. f is always called from the same goroutine, after the new credentials have taken
+// effect.
+func (m *Manager) OnChange(f func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.onChange = append(m.onChange, f)
+}
+
+// load reads the files and applies their content. If the content cannot be used, load changes nothing and returns the
+// reason.
+func (m *Manager) load(read func() (*tlsState, error)) error {
+	next, err := read()
+	if err != nil {
+		return err
+	}
+	prev := m.current.Swap(next)
+	if prev == nil {
+		m.logState(next, "peer connections are encrypted, and both sides show who they are")
+		return nil
+	}
+	m.logState(next, "the new "+m.credentialKind+" is in force")
+	if prev.identity.cluster != next.identity.cluster {
+		m.log.Warn("this node's certificate is of another cluster now: it talks to that cluster's nodes alone", "was",
+			prev.identity.cluster, "is", next.identity.cluster)
+	}
+	m.mu.Lock()
+	callbacks := slices.Clone(m.onChange)
+	m.mu.Unlock()
+	for _, f := range callbacks {
+		f()
+	}
+	return nil
+}
+
+// logState logs the credentials in effect so that operators can compare nodes.
+func (m *Manager) logState(s *tlsState, message string) {
+	if s.secretIDs != nil {
+		m.log.Info(message, "by", m.credentialKind, "issuing", s.secretIDs[0], "accepted", s.secretIDs)
+	} else {
+		m.log.Info(message, "by", m.credentialKind, "name", s.identity.String(), "valid_until", formatTime(s.keyPair.Leaf.NotAfter))
+	}
+	for _, file := range s.worldReadable {
+		m.log.Warn("every user may read this file: run chmod 600", "file", file)
+	}
+}

@@ -1,0 +1,42 @@
+package store
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/internal/peer"
+)
+
+// Every ping reads the membership, so that must not wait for the disk. A named pipe without a reader simulates a
+// frozen file system.
+func TestMembership_SavePeersHangs_DoesNotBlock(t *testing.T) {
+	d, _ := mustOpen(t, t.TempDir())
+	pipe := filepath.Join(d.Path(), peersFile+".tmp")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	saved := make(chan error)
+	go func() {
+		saved <- d.SavePeers(map[string]peer.PersistedPeer{"n_a": {Endpoint: peer.Endpoint{Address: "127.0.0.1:1"}}})
+	}()
+	for d.mu.TryLock() { // until SavePeers has started
+		d.mu.Unlock()
+		time.Sleep(time.Millisecond)
+	}
+	read := make(chan Membership)
+	go func() { read <- d.Membership() }()
+	select {
+	case <-read:
+	case <-time.After(10 * time.Second):
+		t.Error("the membership waits for the disk")
+	}
+	end, err := os.Open(pipe)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer end.Close()
+	<-saved
+}

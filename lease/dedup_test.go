@@ -1,0 +1,150 @@
+package lease
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestSession_Unknown_CommandHasNoEffect(t *testing.T) {
+	r := newFixture(t)
+	r.want(r.do(acquire("db", "a", from(r.session+7))), UnknownSession)
+	r.wantHolders("db")
+}
+
+func TestApply_BeforeBootstrap_RejectsCommands(t *testing.T) {
+	s := New()
+	results, _ := s.Apply(1, 1, Entry{Term: 1, Commands: []Command{
+		{Op: OpOpenSession, Node: "n1"},
+		with(acquire("db", "a"), []option{from(1)}),
+		{Op: OpConfigure},
+		{Op: OpConfigure, Settings: &Settings{MinTTL: time.Second}, MinToken: 1 << 53},
+		{Op: OpOpenSession, Node: "\x00"},
+	}})
+	want := []Code{OK, NotBootstrapped, OK, InvalidToken, InvalidRequest}
+	for i, code := range want {
+		if results[i].Code != code {
+			t.Errorf("command %d: %q, want %q", i, results[i].Code, code)
+		}
+	}
+	if _, ok := s.Settings(); ok {
+		t.Error("bootstrapped without settings")
+	}
+}
+
+func TestSession_AcknowledgedResults_AreEvicted(t *testing.T) {
+	r := newFixture(t)
+	old := r.assignID(acquire("a", "a"))
+	r.wantHeld(r.apply(old)[0])
+	next := r.assignID(acquire("b", "b"))
+	next.MinPendingSeq = next.Seq
+	r.wantHeld(r.apply(next)[0])
+	if n := countCachedResults(r.s); n != 1 {
+		t.Fatalf("%d answers remembered", n)
+	}
+	r.want(r.apply(old)[0], StaleCommand)
+	r.wantHeld(r.apply(next)[0])
+	below := r.assignID(acquire("c", "c"))
+	below.MinPendingSeq = 1 // a delayed older command must not move the window back
+	r.wantHeld(r.apply(below)[0])
+	r.want(r.apply(old)[0], StaleCommand)
+}
+
+func TestSession_CachedResults_AreBounded(t *testing.T) {
+	s := New()
+	settings := DefaultSettings()
+	s.Apply(1, 1, Entry{Term: 1, Commands: []Command{{Op: OpConfigure, Settings: &settings}, {Op: OpOpenSession}}})
+	e := Entry{Term: 1}
+	for i := range uint64(MaxSessionWindow + 10) {
+		e.Commands = append(e.Commands, Command{Op: OpRelease, Space: Locks, Name: "a", Lease: id("a"),
+			CommandID: CommandID{Session: 1, Seq: i + 1}})
+	}
+	s.Apply(2, 1, e)
+	if n := countCachedResults(s); n != MaxSessionWindow {
+		t.Fatalf("%d answers remembered", n)
+	}
+	if err := s.CheckInvariants(); err != nil {
+		t.Fatal(err)
+	}
+	again, _ := s.Apply(3, 1, Entry{Term: 1, Commands: []Command{e.Commands[9], e.Commands[10]}})
+	if again[0].Code != StaleCommand || again[1].Code != LeaseEnded {
+		t.Fatalf("%q and %q", again[0].Code, again[1].Code)
+	}
+}
+
+// This test fills a session's window while its first command is delayed. The result of the second command is then
+// evicted, and a duplicate of it must not be executed.
+func TestSession_FullWindow_RejectsOldDuplicate(t *testing.T) {
+	r := newFixture(t)
+	first := disconnect("a", "a", 1, from(r.session), canceling(MaxSessionWindow+100))
+	first.Seq = 1
+	second := acquire("b", "b", from(r.session))
+	second.Seq = 2
+	list := []Command{second}
+	for i := range uint64(MaxSessionWindow - 1) {
+		list = append(list, Command{Op: OpKeepAlive, CommandID: CommandID{Session: r.session, Seq: i + 3}})
+	}
+	r.apply(list...)
+	r.want(r.apply(first)[0], LeaseEnded)
+	r.want(r.apply(second)[0], StaleCommand)
+}
+
+func TestSession_Idle_ExpiresAfterTimeout(t *testing.T) {
+	r := newFixture(t)
+	busy := r.openSession("n2")
+	grant := r.assignID(acquire("db", "a", ttl(time.Hour)))
+	r.apply(grant)
+	r.advance(30 * time.Second)
+	r.do(Command{Op: OpKeepAlive, CommandID: CommandID{Session: busy}})
+	r.tick(30 * time.Second)
+	if n := r.s.Counts().Sessions; n != 2 {
+		t.Fatalf("%d sessions after exactly the timeout", n)
+	}
+	r.tick(time.Second)
+	if n := r.s.Counts().Sessions; n != 1 {
+		t.Fatalf("%d sessions", n)
+	}
+	r.want(r.apply(grant)[0], UnknownSession)
+	r.wantHolders("db", "a") // expiring a session does not expire its leases
+	r.do(Command{Op: OpKeepAlive, CommandID: CommandID{Session: busy}})
+}
+
+func TestSession_LimitReached_EvictsLeastRecentlyUsed(t *testing.T) {
+	r := newFixture(t)
+	for i := range MaxSessions - 1 {
+		r.index++
+		r.advance(time.Millisecond)
+		r.s.Apply(r.index, 1, Entry{Term: 1, Now: r.now, Commands: []Command{{Op: OpOpenSession, Node: fmt.Sprint(i)}}})
+	}
+	r.do(Command{Op: OpKeepAlive}) // the first session is now the most recently used
+	r.openSession("one more")
+	if n := r.s.Counts().Sessions; n != MaxSessions {
+		t.Fatalf("%d sessions", n)
+	}
+	r.want(r.do(Command{Op: OpKeepAlive}), OK)
+	r.want(r.do(Command{Op: OpKeepAlive, CommandID: CommandID{Session: r.session + 1}}), UnknownSession)
+}
+
+// No node numbers its commands like this, but no sequence number may corrupt the state.
+func TestSession_UnusualSequenceNumbers_KeepInvariants(t *testing.T) {
+	most := ^uint64(0)
+	for _, identity := range []CommandID{{Seq: most}, {Seq: 5, MinPendingSeq: 9}, {Seq: 0}, {Seq: most, MinPendingSeq: most}} {
+		r := newFixture(t)
+		identity.Session = r.session
+		for _, cancel := range []uint64{identity.Seq, most, 1} {
+			r.apply(Command{Op: OpKeepAlive, CommandID: identity, CancelSeq: cancel})
+		}
+		r.tick(2 * SessionTimeout)
+		if n := countCachedResults(r.s); n != 0 {
+			t.Errorf("%+v: %d answers outlive their session", identity, n)
+		}
+	}
+}
+
+// countCachedResults returns the number of results cached by all sessions.
+func countCachedResults(s *State) (n int) {
+	for _, live := range s.sessions.Scan {
+		n += live.results.Len()
+	}
+	return n
+}

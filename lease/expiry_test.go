@@ -1,0 +1,260 @@
+package lease
+
+import (
+	"testing"
+	"time"
+)
+
+// This test checks property P3 in terms of cluster time.
+func TestExpiry_HappensExactlyAtDeadline(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("db", "a", ttl(10*time.Second)))
+	r.advance(10*time.Second - 1)
+	got := r.wantHeld(r.do(renew("db", "a")))
+	if got.Remaining != 10*time.Second {
+		t.Fatalf("a renewal gives %v", got.Remaining)
+	}
+	r.advance(10 * time.Second)
+	over := r.want(r.do(renew("db", "a")), LeaseEnded)
+	if over.Reason != Expired || over.EndedAgo != 0 {
+		t.Fatalf("%v %v ago", over.Reason, over.EndedAgo)
+	}
+	if len(r.events) != 1 || r.events[0].Kind != EventExpired || r.events[0].ExpiryDelay != 0 {
+		t.Fatalf("events %+v", r.events)
+	}
+}
+
+func TestExpiry_EventReportsDelay(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("db", "a", ttl(10*time.Second)))
+	r.tick(10*time.Second + 300*time.Millisecond)
+	if r.events[0].Kind != EventExpired || r.events[0].ExpiryDelay != 300*time.Millisecond {
+		t.Fatalf("events %+v", r.events)
+	}
+}
+
+// This test checks property P8: the deadlines of the holder and of the first waiter pass in the same step.
+func TestExpiry_ExpiredWaiter_IsNeverGranted(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("db", "a", ttl(8*time.Second)))
+	r.advance(time.Second)
+	r.do(acquire("db", "b", wait, ttl(9*time.Second)))
+	r.do(acquire("db", "c", wait, ttl(time.Hour)))
+	r.advance(5 * time.Second)
+	r.do(keepAliveWaiter("db", "c"))
+	r.tick(4 * time.Second) // a expired at 8s and b at 10s; c lives until 16s
+	r.wantHolders("db", "c")
+	for _, e := range r.events {
+		if e.Kind == EventGranted && e.Lease == id("b") {
+			t.Fatal("an expired waiter was granted")
+		}
+	}
+	r.want(r.do(renew("db", "b")), LeaseEnded)
+}
+
+// The expiry of a lease frees a resource that the same lease is waiting for.
+func TestExpiry_ExplicitLease_IsDequeuedBeforeGrants(t *testing.T) {
+	r := newFixture(t)
+	r.do(create("s"))
+	r.do(acquire("a", "s"))
+	r.do(acquire("b", "t"))
+	r.do(acquire("b", "s", wait))
+	r.do(acquire("a", "t2", wait))
+	r.doBatch(onLease(OpRevokeLease, "s"), release("b", "t"))
+	r.wantHolders("a", "t2")
+	r.wantHolders("b")
+}
+
+func TestExpiry_WaitingImplicitLease_UsesWaitingTTL(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("db", "a", ttl(time.Hour)))
+	if got := r.wantQueued(r.do(acquire("db", "b", wait, ttl(time.Hour))), 1); got.Remaining != WaitingTTL ||
+		got.TTL != time.Hour {
+		t.Fatalf("waits with %v of %v", got.Remaining, got.TTL)
+	}
+	if got := r.wantQueued(r.do(acquire("db", "c", wait, ttl(2*time.Second))), 2); got.Remaining != 2*time.Second {
+		t.Fatalf("waits with %v", got.Remaining)
+	}
+	r.advance(2 * time.Second)
+	r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("db", "b"), renewal("db", "c"), renewal("db", "nobody")}})
+	r.wantQueue("db", "b")
+	r.tick(WaitingTTL - 1)
+	r.wantQueue("db", "b")
+	r.tick(1)
+	r.wantQueue("db")
+}
+
+// A waiter whose sidecar has crashed must not hold the lock for a day.
+func TestExpiry_UndeliveredGrant_UsesWaitingTTL(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("db", "a"))
+	r.do(acquire("db", "dead", wait, ttl(24*time.Hour)))
+	r.advance(4 * time.Second)
+	r.do(acquire("db", "c", wait, ttl(time.Hour), attempt(1)))
+	r.do(release("db", "a"))
+	r.wantHolders("db", "dead")
+	r.advance(6 * time.Second)
+	claimed := r.wantHeld(r.do(acquire("db", "c", wait, ttl(time.Hour), attempt(1))))
+	if claimed.Remaining != time.Hour || claimed.Created {
+		t.Fatalf("the claim gives %v, made anew: %v", claimed.Remaining, claimed.Created)
+	}
+	r.tick(time.Hour - 1)
+	r.wantHolders("db", "c")
+}
+
+// keepAliveWaiter returns the command with which a sidecar renews a request that waits for a lock.
+func keepAliveWaiter(name, who string) Command {
+	return Command{Op: OpKeepAlive, Renewals: []Renewal{renewal(name, who)}}
+}
+
+func renewal(name, who string, options ...option) Renewal {
+	c := acquire(name, who, options...)
+	return Renewal{Space: c.Space, Name: c.Name, Lease: c.Lease, Attempt: c.Attempt, Hold: c.Hold}
+}
+
+// The lease may last for a day, and its caller may keep renewing it for other resources.
+func TestQueue_ExplicitLeaseOfDeadWaiter_IsSkippedWithin10s(t *testing.T) {
+	for _, freed := range []time.Duration{time.Second, 9 * time.Second, 11 * time.Second} {
+		r := newFixture(t)
+		r.wantHeld(r.do(acquire("db", "holder", ttl(time.Hour))))
+		r.do(create("s", ttl(time.Hour)))
+		r.do(acquire("other", "holder2", ttl(time.Hour)))
+		r.wantQueued(r.do(acquire("db", "s", wait, attempt(1))), 1)
+		r.wantQueued(r.do(acquire("other", "s", wait, attempt(2))), 1)
+		r.wantQueued(r.do(acquire("db", "alive", wait, ttl(time.Hour), attempt(3))), 2)
+		for at := time.Duration(0); at < WaitingTTL; at += time.Second {
+			if at == freed {
+				r.do(release("db", "holder"))
+			}
+			r.advance(time.Second)
+			r.doBatch(keepAliveWaiter("db", "alive"), keepAliveWaiter("other", "s"), onLease(OpRenewLease, "s"))
+		}
+		if freed > WaitingTTL {
+			r.wantQueue("db", "alive")
+			continue
+		}
+		r.wantHolders("db", "alive")
+		r.wantQueue("other", "s")
+	}
+}
+
+// The client retries its request through another sidecar, before or after the grant.
+func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
+	for _, freed := range []time.Duration{0, 12 * time.Second} {
+		r := newFixture(t)
+		r.wantHeld(r.do(acquire("db", "holder", ttl(time.Hour))))
+		r.do(create("s", ttl(time.Hour)))
+		r.wantQueued(r.do(acquire("db", "s", wait, attempt(1))), 1)
+		r.wantQueued(r.do(acquire("db", "next", wait, ttl(time.Hour))), 2)
+		if freed == 0 {
+			r.do(release("db", "holder"))
+			if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != Waiting || got[0].Token != 0 {
+				t.Errorf("a grant that may end soon is reported as %+v", got)
+			}
+		}
+		r.advance(9 * time.Second)
+		again := r.do(acquire("db", "s", wait, attempt(2), from(r.openSession("n2"))))
+		if again.Created {
+			t.Error("the waiter lost its place")
+		}
+		for at := time.Duration(0); at < time.Minute; at += 3 * time.Second {
+			if at == freed && freed > 0 {
+				r.do(release("db", "holder"))
+				r.wantHeld(r.do(acquire("db", "s", wait, attempt(2))))
+			}
+			r.advance(3 * time.Second)
+			r.do(keepAliveWaiter("db", "s"))
+		}
+		r.wantHolders("db", "s")
+		if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != Holding {
+			t.Errorf("the lock is reported as %+v", got)
+		}
+	}
+}
+
+func TestKeepAlive_SkipsCallerRenewedLeases(t *testing.T) {
+	r := newFixture(t)
+	r.do(create("explicit", ttl(5*time.Second)))
+	r.do(acquire("db", "holder", ttl(5*time.Second)))
+	r.do(acquire("db", "explicit", wait))
+	r.do(campaign("e", "leader", ttl(5*time.Second)))
+	r.do(campaign("e", "standby", ttl(5*time.Second)))
+	r.advance(3 * time.Second)
+	r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("db", "explicit"), renewal("db", "holder"),
+		renewal("e", "leader", election), renewal("e", "standby", election)}})
+	r.tick(2 * time.Second)
+	if n := r.s.Counts().Leases; n != 0 {
+		t.Fatalf("%d leases were kept alive", n)
+	}
+}
+
+func TestExpiry_WaitingExplicitLease_KeepsFullTTL(t *testing.T) {
+	r := newFixture(t)
+	r.do(create("s", ttl(time.Minute)))
+	r.do(acquire("db", "a", ttl(time.Hour)))
+	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.Remaining != time.Minute {
+		t.Fatalf("%v remain", got.Remaining)
+	}
+	r.advance(20 * time.Second)
+	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.Remaining != 40*time.Second {
+		t.Fatalf("an acquire renewed an explicit lease: %v remain", got.Remaining)
+	}
+}
+
+// The entry's commands are not executed and the clock does not advance, but the index does.
+func TestApply_EntryFromOtherTerm_IsIgnored(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("db", "a", ttl(2*time.Second)))
+	before := r.s.Now()
+	e := Entry{Term: 1, Now: before.Add(time.Hour), Commands: []Command{r.assignID(release("db", "a"))}}
+	results, events := r.s.Apply(r.index+1, 2, e)
+	if results != nil || events != nil {
+		t.Fatalf("results %v, events %v", results, events)
+	}
+	if r.s.Now() != before || r.s.Index() != r.index+1 {
+		t.Fatalf("clock %v, index %d", r.s.Now(), r.s.Index())
+	}
+	r.wantHolders("db", "a")
+	r.index++
+	r.want(r.apply(e.Commands[0])[0], OK) // stamped in the right term, the command is not a duplicate
+	r.wantHolders("db")
+}
+
+func TestClock_IsMonotonic(t *testing.T) {
+	r := newFixture(t)
+	r.tick(time.Minute)
+	r.now -= Time(30 * time.Second) // a new Raft leader's time base may lag
+	if got := r.wantHeld(r.do(acquire("db", "a"))); got.Remaining != 15*time.Second {
+		t.Fatalf("%v remain", got.Remaining)
+	}
+	if r.s.Now() != Time(time.Minute) {
+		t.Fatalf("the clock stands at %v", r.s.Now())
+	}
+	r.apply() // nothing has expired early
+	r.wantHolders("db", "a")
+	r.index++
+	r.s.Apply(r.index, 1, Entry{Term: 1, Now: -5})
+	r.s.Apply(r.index, 1, Entry{Term: 1, Now: 1<<63 - 1})
+	r.check() // no sum overflows, however far the clock jumps
+}
+
+func TestNextDeadline_ReturnsEarliest(t *testing.T) {
+	r := newFixture(t)
+	if _, ok := r.s.NextDeadline(); ok {
+		t.Fatal("an empty state waits for something")
+	}
+	r.do(acquire("a", "a", ttl(20*time.Second)))
+	r.do(acquire("b", "b", ttl(9*time.Second)))
+	r.do(forceRelease("c", r.wantHeld(r.do(acquire("c", "c", ttl(12*time.Second)))).Token))
+	for _, want := range []time.Duration{9 * time.Second, 12 * time.Second, 20 * time.Second} {
+		at, ok := r.s.NextDeadline()
+		if !ok || at != Time(want) {
+			t.Fatalf("next deadline %v, want %v", at, want)
+		}
+		r.now = at
+		r.apply()
+	}
+	if _, ok := r.s.NextDeadline(); ok {
+		t.Fatal("a deadline is left over")
+	}
+}

@@ -1,0 +1,279 @@
+package lease
+
+import (
+	"bytes"
+	"hash/fnv"
+	"iter"
+	"strings"
+	"testing"
+	"time"
+)
+
+// fixture drives one State as a Raft leader and a sidecar would. It stamps entries, assigns command IDs and checks
+// all invariants after each entry.
+type fixture struct {
+	t               testing.TB
+	s               *State
+	index           uint64
+	term            uint64
+	now             Time
+	wall            int64
+	session         SessionID
+	sessionLastUsed Time // time of the session's last command
+	seq             uint64
+	events          []Event // events of the last entry
+}
+
+const firstToken = Token(1000) // a fixture's minimum token; its first grant has 1001
+
+func newFixture(t testing.TB, change ...func(*Settings)) *fixture {
+	t.Helper()
+	r := &fixture{t: t, s: New(), term: 1, wall: 1_700_000_000_000_000}
+	settings := DefaultSettings()
+	for _, f := range change {
+		f(&settings)
+	}
+	r.apply(Command{Op: OpConfigure, MinToken: firstToken, Settings: &settings})
+	r.session = r.openSession("n1")
+	return r
+}
+
+func (r *fixture) openSession(node string) SessionID {
+	r.t.Helper()
+	return r.apply(Command{Op: OpOpenSession, Node: node})[0].Session
+}
+
+// apply applies one entry with the given commands, unmodified.
+func (r *fixture) apply(commands ...Command) []Result {
+	r.t.Helper()
+	results := r.applyUnchecked(commands...)
+	r.check()
+	return results
+}
+
+// applyUnchecked is like apply, but does not check the invariants, which takes time in proportion to
+// the size of the state. A test that builds a large state calls check once at the end.
+func (r *fixture) applyUnchecked(commands ...Command) []Result {
+	r.index++
+	results, events := r.s.Apply(r.index, r.term, Entry{Term: r.term, Now: r.now, Wall: r.wall, Commands: commands})
+	r.events = events
+	return results
+}
+
+func (r *fixture) check() {
+	r.t.Helper()
+	if err := r.s.CheckInvariants(); err != nil {
+		r.t.Fatalf("index %d: %v", r.index, err)
+	}
+}
+
+// assignID gives a command the fixture's session and the next sequence number. It opens a new session if the current
+// one has been idle for too long.
+func (r *fixture) assignID(c Command) Command {
+	r.t.Helper()
+	r.seq++
+	if c.Session == 0 {
+		if r.now.Sub(r.sessionLastUsed) > SessionTimeout {
+			r.session = r.openSession("n1")
+		}
+		c.Session, r.sessionLastUsed = r.session, r.now
+	}
+	c.Seq = r.seq
+	return c
+}
+
+// do applies one new command in an entry of its own.
+func (r *fixture) do(c Command) Result {
+	r.t.Helper()
+	return r.apply(r.assignID(c))[0]
+}
+
+// doBatch applies several new commands in one entry.
+func (r *fixture) doBatch(commands ...Command) []Result {
+	r.t.Helper()
+	for i := range commands {
+		commands[i] = r.assignID(commands[i])
+	}
+	return r.apply(commands...)
+}
+
+// advance moves the time forward. The next entry is stamped with the new time.
+func (r *fixture) advance(d time.Duration) {
+	r.now = r.now.Add(d)
+	r.wall += d.Microseconds()
+}
+
+// tick moves the time forward and applies an empty entry.
+func (r *fixture) tick(d time.Duration) {
+	r.t.Helper()
+	r.advance(d)
+	r.apply()
+}
+
+// restore replaces the state with one restored from its snapshot.
+func (r *fixture) restore() {
+	r.t.Helper()
+	s, err := Restore(bytes.NewReader(snapshotBytes(r.t, r.s.Snapshot())))
+	if err != nil {
+		r.t.Fatalf("restore: %v", err)
+	}
+	if s.Digest() != r.s.Digest() {
+		r.t.Fatal("a restored state differs")
+	}
+	r.s = s
+}
+
+func snapshotBytes(t testing.TB, snap Snapshot) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	if n, err := snap.WriteTo(&b); err != nil || n != int64(b.Len()) {
+		t.Fatalf("wrote %d of %d bytes: %v", n, b.Len(), err)
+	}
+	return b.Bytes()
+}
+
+// id makes a valid lease ID from a short name.
+func id(short string) ID { return ID(short + strings.Repeat("_", max(0, MinLeaseIDLen-len(short)))) }
+
+// want fails unless a result has this code.
+func (r *fixture) want(got Result, code Code) Result {
+	r.t.Helper()
+	if got.Code != code {
+		r.t.Fatalf("code %q, want %q: %+v", got.Code, code, got)
+	}
+	return got
+}
+
+// wantHeld fails unless a result is a grant.
+func (r *fixture) wantHeld(got Result) Result {
+	r.t.Helper()
+	r.want(got, OK)
+	if got.State != Holding || got.Token == 0 {
+		r.t.Fatalf("not held: %+v", got)
+	}
+	return got
+}
+
+// wantQueued fails unless the result is waiting at the given queue position.
+func (r *fixture) wantQueued(got Result, position int) Result {
+	r.t.Helper()
+	r.want(got, OK)
+	if got.State != Waiting || got.Position != position {
+		r.t.Fatalf("standing %d at position %d, want to wait at %d", got.State, got.Position, position)
+	}
+	return got
+}
+
+// holders returns the claims that hold a lock.
+func (r *fixture) holders(name string) iter.Seq[uint64] {
+	k := resourceKey{Locks, name}
+	n := r.s.resource(k)
+	return r.s.holdersOf(k, &n)
+}
+
+// wantHolders fails unless these leases hold the lock, in the order of their grants.
+func (r *fixture) wantHolders(name string, want ...string) {
+	r.t.Helper()
+	r.wantClaims("holders", r.holders(name), want)
+}
+
+// wantQueue fails unless these leases wait for the lock, in order.
+func (r *fixture) wantQueue(name string, want ...string) {
+	r.t.Helper()
+	r.wantClaims("queue", r.s.queue.forResource(resourceKey{Locks, name}), want)
+}
+
+func (r *fixture) wantClaims(what string, places iter.Seq[uint64], want []string) {
+	r.t.Helper()
+	var got []string
+	for serial := range places {
+		p, _ := r.s.claims.Get(serial)
+		got = append(got, strings.TrimRight(string(p.lease), "_"))
+	}
+	if strings.Join(got, " ") != strings.Join(want, " ") {
+		r.t.Fatalf("%s %v, want %v", what, got, want)
+	}
+}
+
+// Digest returns a hash of the whole state.
+func (s *State) Digest() uint64 {
+	h := fnv.New64a()
+	s.Snapshot().WriteTo(h)
+	return h.Sum64()
+}
+
+// option changes a command.
+type option func(*Command)
+
+func acquire(name, lease string, options ...option) Command {
+	return with(Command{Op: OpAcquire, Space: Locks, Name: name, Lease: id(lease), Owner: lease, TTL: 15 * time.Second,
+		Limit: 1}, options)
+}
+
+func campaign(name, lease string, options ...option) Command {
+	c := acquire(name, lease, options...)
+	c.Space, c.Wait = Elections, true
+	return c
+}
+
+func create(lease string, options ...option) Command {
+	return with(Command{Op: OpCreateLease, Lease: id(lease), Owner: lease, TTL: 15 * time.Second}, options)
+}
+
+func renew(name, lease string, options ...option) Command {
+	return with(Command{Op: OpRenew, Space: Locks, Name: name, Lease: id(lease)}, options)
+}
+
+func release(name, lease string, options ...option) Command {
+	return with(Command{Op: OpRelease, Space: Locks, Name: name, Lease: id(lease)}, options)
+}
+
+func endWait(name, lease string, attempt uint64, options ...option) Command {
+	return with(Command{Op: OpEndWait, Space: Locks, Name: name, Lease: id(lease), Attempt: attempt}, options)
+}
+
+func disconnect(name, lease string, attempt uint64, options ...option) Command {
+	return with(Command{Op: OpDisconnect, Space: Locks, Name: name, Lease: id(lease), Attempt: attempt}, options)
+}
+
+func detach(name, lease string, attempt uint64) Command {
+	return Command{Op: OpDetach, Space: Locks, Name: name, Lease: id(lease), Attempt: attempt}
+}
+
+func forceRelease(name string, token Token, options ...option) Command {
+	return with(Command{Op: OpForceRelease, Space: Locks, Name: name, Token: token}, options)
+}
+
+func onLease(op Op, lease string) Command { return Command{Op: op, Lease: id(lease)} }
+
+func with(c Command, options []option) Command {
+	for _, o := range options {
+		o(&c)
+	}
+	return c
+}
+
+func wait(c *Command)           { c.Wait = true }
+func shared(c *Command)         { c.Limit = 0 }
+func forcibly(c *Command)       { c.Force = true }
+func immediate(c *Command)      { c.Immediate = true }
+func election(c *Command)       { c.Space = Elections }
+func callerChosenID(c *Command) { c.Fields |= FieldLease }
+
+func limit(n uint32) option      { return func(c *Command) { c.Limit = n; c.Fields |= FieldLimit } }
+func ttl(d time.Duration) option { return func(c *Command) { c.TTL = d; c.Fields |= FieldTTL } }
+func round(name string) option {
+	return func(c *Command) { c.Round = &RoundRequest{Name: name}; c.Fields |= FieldRound }
+}
+func runs(n uint32) option             { return func(c *Command) { c.Round.MaxRuns = n } }
+func exit(code uint8) option           { return func(c *Command) { c.ExitCode = &code } }
+func attempt(n uint64) option          { return func(c *Command) { c.Attempt = n } }
+func token(t Token) option             { return func(c *Command) { c.Token = t } }
+func value(v string) option            { return func(c *Command) { c.Value = v; c.Fields |= FieldValue } }
+func owner(o string) option            { return func(c *Command) { c.Owner = o; c.Fields |= FieldOwner } }
+func from(session SessionID) option    { return func(c *Command) { c.Session = session } }
+func canceling(seq uint64) option      { return func(c *Command) { c.CancelSeq = seq } }
+func withMessage(reason string) option { return func(c *Command) { c.Message = reason } }
+func metadata(pairs ...Pair) option {
+	return func(c *Command) { c.Metadata = pairs; c.Fields |= FieldMetadata }
+}

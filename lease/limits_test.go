@@ -1,0 +1,269 @@
+package lease
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// The limits that Apply depends on are replicated through the log.
+func TestLimits_ComeFromClusterSettings(t *testing.T) {
+	t.Run("shortest ttl", func(t *testing.T) {
+		r := newFixture(t, func(s *Settings) { s.MinTTL = 5 * time.Second })
+		r.want(r.do(acquire("db", "a", ttl(5*time.Second-1))), InvalidTTL)
+		r.want(r.do(create("a", ttl(5*time.Second-1))), InvalidTTL)
+		r.wantHeld(r.do(acquire("db", "a", ttl(5*time.Second))))
+	})
+	t.Run("waiters of a name", func(t *testing.T) {
+		r := newFixture(t, func(s *Settings) { s.MaxWaiters = 2 })
+		for i := range 3 {
+			r.want(r.do(acquire("db", fmt.Sprint(i), wait)), OK)
+		}
+		r.want(r.do(acquire("db", "late", wait)), TooManyWaiters)
+		r.want(r.do(acquire("db", "2", wait)), OK) // an existing waiter is not counted again
+		r.wantHeld(r.do(acquire("web", "late", wait)))
+	})
+	t.Run("leases", func(t *testing.T) {
+		r := newFixture(t, func(s *Settings) { s.MaxLeases = 2 })
+		r.do(create("s"))
+		r.wantHeld(r.do(acquire("a", "a")))
+		r.want(r.do(acquire("b", "b")), TooManyLeases)
+		r.want(r.do(create("t")), TooManyLeases)
+		r.wantHeld(r.do(acquire("b", "s"))) // no new lease
+		r.want(r.do(renew("a", "a")), OK)
+		r.want(r.do(release("a", "a")), OK)
+		r.wantHeld(r.do(acquire("a", "c")))
+	})
+	t.Run("recently ended leases", func(t *testing.T) {
+		r := newFixture(t, func(s *Settings) { s.MaxTombstones = 3 })
+		r.do(create("s"))
+		for _, lease := range []string{"a", "b"} {
+			r.wantHeld(r.do(acquire("db", lease)))
+			r.want(r.do(release("db", lease)), OK)
+		}
+		r.want(r.do(acquire("db", "c")), TooManyLeases)
+		r.want(r.do(create("t")), TooManyLeases)
+		r.restore()
+		r.want(r.do(acquire("db", "a")), LeaseEnded)
+		r.want(r.do(acquire("db", "s")), TooManyLeases)
+		r.want(r.do(onLease(OpRevokeLease, "s")), OK)
+		r.tick(TombstoneTTL)
+		r.want(r.do(acquire("db", "c")), TooManyLeases)
+		r.tick(1)
+		r.wantHeld(r.do(acquire("db", "c")))
+	})
+	t.Run("names of a lease", func(t *testing.T) {
+		r := newFixture(t)
+		r.do(create("s"))
+		r.doBatch(makeCommands(MaxClaims, func(i int) Command { return acquire(fmt.Sprint("n", i), "s") })...)
+		r.want(r.do(acquire("more", "s")), LeaseMismatch) // a permanent error, so that clients do not retry
+		r.wantHeld(r.do(acquire("n0", "s")))              // no new claim
+		r.want(r.do(release("n0", "s", token(firstToken+1))), OK)
+		r.wantHeld(r.do(acquire("more", "s")))
+	})
+	t.Run("bytes", func(t *testing.T) {
+		r := newFixture(t, func(s *Settings) { s.MaxBytes = 2000 })
+		big := Pair{"k", strings.Repeat("v", 1000)}
+		r.wantHeld(r.do(acquire("a", "a", metadata(big))))
+		r.want(r.do(acquire("b", "b", metadata(big))), TooManyLeases)
+		r.want(r.do(create("b", metadata(big))), TooManyLeases)
+		r.do(release("a", "a"))
+		if b := r.s.Counts().Bytes; b != 0 {
+			t.Fatalf("%d bytes are left", b)
+		}
+		r.wantHeld(r.do(acquire("b", "b", metadata(big))))
+	})
+	t.Run("bytes of values", func(t *testing.T) {
+		const most = 5000
+		r := newFixture(t, func(s *Settings) { s.MaxBytes = most })
+		elections := 0
+		for r.do(campaign(fmt.Sprint(elections), "a"+fmt.Sprint(elections))).Code == OK {
+			elections++
+		}
+		for i := range elections {
+			c := renew(fmt.Sprint(i), "a"+fmt.Sprint(i), election)
+			r.want(r.do(with(c, []option{value(strings.Repeat("v", MaxValueBytes))})), TooManyLeases)
+			r.want(r.do(c), OK)
+		}
+		if b := r.s.Counts().Bytes; b > most {
+			t.Errorf("%d bytes", b)
+		}
+	})
+	t.Run("free names", func(t *testing.T) {
+		r := newFixture(t, func(s *Settings) { s.MaxIdle = 3 })
+		r.do(acquire("cron", "cron"))
+		r.do(forceRelease("cron", r.s.token))
+		for i := range 5 {
+			n := fmt.Sprint("n", i)
+			r.do(acquire(n, n))
+			r.do(release(n, n))
+		}
+		r.do(acquire("n2", "again"))
+		r.do(release("n2", "again"))
+		list := r.s.Query(Query{Kind: QueryList, Space: Locks, Limit: 10})
+		var names []string
+		for _, in := range list.Infos {
+			names = append(names, in.Name)
+		}
+		if got := strings.Join(names, " "); got != "cron n2 n3 n4" {
+			t.Fatalf("remembers %s", got)
+		}
+		r.want(r.do(acquire("cron", "x")), LockHeld) // never evicted while a claim remains
+	})
+}
+
+func TestApply_InvalidCommand_ChangesNothing(t *testing.T) {
+	long := strings.Repeat("x", 5000)
+	for _, c := range []struct {
+		command Command
+		code    Code
+	}{
+		{acquire("", "a"), InvalidName},
+		{acquire("-x", "a"), InvalidName},
+		{acquire("a/b", "a"), InvalidName},
+		{acquire(long[:MaxNameLen+1], "a"), InvalidName},
+		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = "short" }}), InvalidLease},
+		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = ID(long[:MaxLeaseIDLen+1]) }}), InvalidLease},
+		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = "not/for/a/lease/id/at/all" }}), InvalidLease},
+		{acquire("db", "a", owner("")), InvalidOwner},
+		{acquire("db", "a", owner("a\nb")), InvalidOwner},
+		{acquire("db", "a", owner("\xff")), InvalidOwner},
+		{acquire("db", "a", owner(long[:MaxOwnerLen+1])), InvalidOwner},
+		{acquire("db", "a", ttl(0)), InvalidTTL},
+		{acquire("db", "a", ttl(-time.Second)), InvalidTTL},
+		{acquire("db", "a", ttl(MaxTTL+1)), InvalidTTL},
+		{acquire("db", "a", limit(MaxHolders+1)), InvalidLimit},
+		{acquire("db", "a", round("")), InvalidRound},
+		{acquire("db", "a", round(long[:MaxRoundLen+1])), InvalidRound},
+		{acquire("db", "a", round("a\n")), InvalidRound},
+		{acquire("db", "a", round("mon"), runs(MaxRuns+1)), InvalidRound},
+		{acquire("db", "a", round("mon"), shared), InvalidRound},
+		{acquire("db", "a", round("mon"), extraNames("web")), InvalidRound},
+		{campaign("db", "a", round("mon")), InvalidRound},
+		{acquire("db", "a", metadata(Pair{"b", ""}, Pair{"a", ""})), InvalidMetadata},
+		{acquire("db", "a", metadata(Pair{"a", ""}, Pair{"a", ""})), InvalidMetadata},
+		{acquire("db", "a", metadata(Pair{"", "x"})), InvalidMetadata},
+		{acquire("db", "a", metadata(Pair{"a", long})), InvalidMetadata},
+		{acquire("db", "a", value(long)), InvalidValue},
+		{acquire("db", "a", func(c *Command) { c.Space = 9 }), InvalidRequest},
+		{renew("db", "a", election, value("\x07")), InvalidValue},
+		{renew("db", "a", value("tag")), InvalidRequest},
+		{forceRelease("db", 1, withMessage(long)), InvalidReason},
+		{Command{Op: OpKeepAlive, Renewals: make([]Renewal, MaxKeepAlive+1)}, InvalidRequest},
+		{onLease(OpRevokeLease, "white space"), InvalidLease},
+		{Command{Op: 99}, InvalidRequest},
+	} {
+		r := newFixture(t)
+		if got := r.do(c.command); got.Code != c.code {
+			t.Errorf("%+v: %q, want %q", c.command, got.Code, c.code)
+		}
+		if got := r.s.Counts(); got.Leases+got.LocksHeld+r.s.tombstones.len() != 0 {
+			t.Errorf("%+v: left something behind: %+v", c.command, got)
+		}
+	}
+}
+
+func TestHistory_ManyEvents_IsBoundedAndKeepsAbnormal(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("db", "lost", ttl(time.Second)))
+	r.tick(time.Second)
+	for i := range 3 * HistoryLength {
+		n := fmt.Sprint("h", i)
+		r.do(acquire("db", n))
+		r.do(release("db", n))
+	}
+	a := r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "db"})
+	if got := a.History; len(got) != HistoryLength || got[HistoryLength-1].Kind != EventReleased {
+		t.Fatalf("history of %d", len(got))
+	}
+	if got := a.Abnormal; len(got) != 1 || got[0].Kind != EventExpired || got[0].Owner != "lost" {
+		t.Fatalf("notable %+v", got)
+	}
+}
+
+func TestEvict_HistoryOverBudget_EvictsIdleResourcesFirst(t *testing.T) {
+	const budget = 50_000
+	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * budget })
+	cycle := func(name string, i int) {
+		l := fmt.Sprint(name, i)
+		r.wantHeld(r.do(acquire(name, l, limit(2), owner(strings.Repeat("o", MaxOwnerLen)))))
+		r.want(r.do(release(name, l)), OK)
+	}
+	r.wantHeld(r.do(acquire("used", "holder", limit(2))))
+	for i := range HistoryLength {
+		cycle("used", i)
+	}
+	for i := range 200 {
+		cycle(fmt.Sprint("free", i), 0)
+	}
+	length := func(name string) int {
+		return len(r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: name}).History)
+	}
+	if length("free0") != 0 || length("free199") != 2 || length("used") != HistoryLength {
+		t.Errorf("histories of %d, %d and %d events", length("free0"), length("free199"), length("used"))
+	}
+	for i := range 40 {
+		name := fmt.Sprintf("busy%02d-", i)
+		r.wantHeld(r.do(acquire(name, name, limit(2))))
+		for k := range HistoryLength / 2 {
+			cycle(name, k)
+		}
+		r.restore()
+	}
+	if r.s.idle.Len() > 0 || length("busy39-") > ReducedHistoryLength || length("busy00-") != HistoryLength {
+		t.Errorf("%d free names are left, and histories of %d and %d events", r.s.idle.Len(), length("busy39-"),
+			length("busy00-"))
+	}
+	if r.s.used.historyBytes > budget+41*ReducedHistoryLength*(64+MaxOwnerLen) {
+		t.Errorf("histories take %d bytes", r.s.used.historyBytes)
+	}
+}
+
+// Forced releases are retained longer than the grants between them. The list of recent events must omit them in that
+// case, or it would have gaps.
+func TestHistory_OverBudget_HasNoGap(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxBytes = 10_000 })
+	r.wantHeld(r.do(acquire("db", "holder", limit(2)))) // retains the resource, and thus its history
+	for i := range 10 {
+		l := fmt.Sprint("forced", i)
+		r.wantHeld(r.do(acquire("db", l, limit(2), owner(strings.Repeat("o", MaxOwnerLen)))))
+		r.want(r.do(forceRelease("db", r.s.token, immediate, withMessage(strings.Repeat("w", MaxReasonLen)))), OK)
+	}
+	for i := range 5 {
+		l := fmt.Sprint("released", i)
+		r.wantHeld(r.do(acquire("db", l, limit(2))))
+		r.want(r.do(release("db", l)), OK)
+	}
+	a := r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "db"})
+	if len(a.History) < ReducedHistoryLength || len(a.Abnormal) != ReducedHistoryLength {
+		t.Errorf("%d events and %d notable ones", len(a.History), len(a.Abnormal))
+	}
+	for i := 1; i < len(a.History); i++ {
+		before, e := &a.History[i-1], &a.History[i]
+		if (before.Kind == EventGranted) == (e.Kind == EventGranted) {
+			t.Errorf("nothing between %v of %d and %v of %d", before.Kind, before.Token, e.Kind, e.Token)
+		}
+	}
+}
+
+func TestLimitReached_EachLimit_MatchesRejection(t *testing.T) {
+	for want, limit := range map[string]func(*Settings){
+		"3 leases": func(s *Settings) { s.MaxLeases = 3 },
+		"4 leases that are alive or ended in the last minute": func(s *Settings) { s.MaxTombstones = 4 },
+		"2800 bytes": func(s *Settings) { s.MaxBytes = 2800 },
+	} {
+		r := newFixture(t, limit)
+		ended := r.do(acquire("ended", "ended"))
+		r.want(ended, OK)
+		r.want(r.do(release("ended", "ended")), OK)
+		for i := 0; r.s.LimitReached() == ""; i++ {
+			r.wantHeld(r.do(acquire(fmt.Sprint(i), fmt.Sprint(i))))
+		}
+		refused := r.do(acquire("more", "more", func(c *Command) { c.Owner = strings.Repeat("o", MaxOwnerLen) }))
+		r.want(refused, TooManyLeases)
+		if got := r.s.LimitReached(); got != want || DescribeLimit(refused.Detail, refused.Max) != want {
+			t.Errorf("%q, want %q; refused with %+v", got, want, refused)
+		}
+	}
+}

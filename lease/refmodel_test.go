@@ -1,0 +1,1080 @@
+package lease
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// refModel is a second implementation of the state machine, written from the API documentation alone. It uses lists
+// and linear scans and ignores speed, memory and snapshots. If it and State disagree, one of them is wrong.
+type refModel struct {
+	clock      Time
+	token      Token
+	settings   Settings
+	leases     []*modelLease
+	tombstones []modelTombstone // from the last minute
+	claims     []*modelClaim    // in order of arrival
+	sessions   []*modelSession
+	opened     SessionID
+	lastSweep  time.Duration // second of the last sweep for idle sessions
+	vacated    []resourceKey // resources that lost a claim since the last grantWaiters
+	rounds     map[string][]modelRound
+	values     map[string]modelValue
+	deleted    map[string]Version // latest deletion of each value
+}
+
+// modelValue is the value of a lock.
+type modelValue struct {
+	data       string
+	version    Version
+	grantToken Token // the grant that an ephemeral value is tied to
+}
+
+// modelRound is one run of a round of a lock.
+type modelRound struct {
+	name string
+	how  RoundState
+}
+
+type modelLease struct {
+	id       ID
+	explicit bool
+	owner    string
+	ttl      time.Duration
+	metadata []Pair
+	deadline Time
+	gaveUp   []Token
+	account  string
+}
+
+type modelClaim struct {
+	at          resourceKey
+	lease       ID
+	limit       uint32
+	round       string // empty if there is none
+	runs        int    // maximum that the request allows
+	metadata    []Pair
+	value       string
+	attempts    []uint64
+	detached    []uint64 // attempts whose sidecar has closed the connection
+	notified    []uint64 // attempts that were notified of the grant; 0 is a caller without one
+	token       Token
+	granted     Time
+	until       Time // when a revoked claim is freed
+	abandonedAt Time // when a waiting or unnotified request expires
+	ended       EndReason
+	endedAt     Time
+	why         string
+	account     string
+	multiLock   bool // part of a multi-lock acquire
+	came        Time
+}
+
+// modelTombstone records the end of a lease, or the release of one grant of an explicit lease.
+type modelTombstone struct {
+	id      ID
+	grant   bool
+	name    string // set for a grant
+	reason  EndReason
+	when    Time
+	token   Token
+	keyName string // API key
+}
+
+// deadlines lists the times at which something happens without any command.
+func (w *refModel) deadlines() (all []Time) {
+	for _, l := range w.leases {
+		all = append(all, l.deadline)
+	}
+	for _, p := range w.claims {
+		if at := max(p.until, p.abandonedAt); at > 0 {
+			all = append(all, at)
+		}
+	}
+	for i := range w.tombstones {
+		all = append(all, w.tombstones[i].when.Add(time.Minute)+1)
+	}
+	return all
+}
+
+type modelSession struct {
+	id      SessionID
+	low     uint64
+	used    Time
+	answers map[uint64]Result
+}
+
+func newRefModel(settings Settings) *refModel {
+	return &refModel{token: firstToken, settings: settings, rounds: map[string][]modelRound{},
+		values: map[string]modelValue{}, deleted: map[string]Version{}}
+}
+
+// advance moves the clock, expires leases and claims in deadline order, and then grants waiters.
+func (w *refModel) advance(now Time) {
+	w.clock = max(w.clock, now)
+	for {
+		var lease *modelLease
+		var place *modelClaim
+		earliest := w.clock + 1
+		for _, p := range w.claims {
+			if at := max(p.until, p.abandonedAt); at > 0 && at < earliest {
+				place, earliest = p, at
+			}
+		}
+		for _, l := range w.leases {
+			if l.deadline < earliest || lease != nil && l.deadline == earliest && l.id < lease.id {
+				lease, place, earliest = l, nil, l.deadline
+			}
+		}
+		if place != nil {
+			w.drop(place)
+		} else if lease != nil {
+			w.endLease(lease, Expired, "")
+		} else {
+			break
+		}
+	}
+	w.grantWaiters()
+	w.evictTombstones()
+	if second := time.Duration(w.clock) / time.Second; second != w.lastSweep {
+		w.lastSweep = second
+		w.sessions = slices.DeleteFunc(w.sessions, func(s *modelSession) bool { return w.clock.Sub(s.used) > 60*time.Second })
+	}
+}
+
+func (w *refModel) evictTombstones() {
+	w.tombstones = slices.DeleteFunc(w.tombstones, func(e modelTombstone) bool { return w.clock.Sub(e.when) > time.Minute })
+}
+
+func (w *refModel) claimsAt(k resourceKey, holding bool) (list []*modelClaim) {
+	for _, p := range w.claims {
+		if p.at == k && (p.token > 0) == holding {
+			list = append(list, p)
+		}
+	}
+	if holding {
+		slices.SortFunc(list, func(a, b *modelClaim) int { return int(a.token) - int(b.token) })
+	}
+	return list
+}
+
+// hasCapacity implements the admission rule.
+func (w *refModel) hasCapacity(k resourceKey, limit uint32) bool {
+	holders := w.claimsAt(k, true)
+	for _, h := range holders {
+		if h.limit > 0 && len(holders)+1 > int(h.limit) {
+			return false
+		}
+	}
+	return limit == 0 || len(holders)+1 <= int(limit)
+}
+
+func (w *refModel) grantWaiters() {
+	for i := 0; i < len(w.vacated); i++ {
+		k := w.vacated[i]
+		for queue := w.claimsAt(k, false); len(queue) > 0; queue = w.claimsAt(k, false) {
+			p := queue[0]
+			if over := w.roundEndReason(k, p.round, p.runs); over != NotEnded {
+				if l := w.lease(p.lease); l.explicit {
+					w.drop(p)
+				} else {
+					w.endLease(l, over, "")
+				}
+				continue
+			}
+			if !w.canGrant(p) {
+				break
+			}
+			all := w.siblings(p)
+			w.grant(all)
+			for _, p := range all {
+				if len(all) > 1 {
+					w.vacated = append(w.vacated, p.at)
+				}
+			}
+		}
+	}
+	w.vacated = nil
+}
+
+// canGrant reports whether a waiter is first in each of its queues and all its resources are available.
+func (w *refModel) canGrant(p *modelClaim) bool {
+	return !slices.ContainsFunc(w.siblings(p), func(q *modelClaim) bool { return w.claimsAt(q.at, false)[0] != q || !w.hasCapacity(q.at, q.limit) })
+}
+
+// siblings lists the claims that are granted and released together with p.
+func (w *refModel) siblings(p *modelClaim) []*modelClaim {
+	if l := w.lease(p.lease); l != nil && !l.explicit {
+		return w.claimsOf(l)
+	}
+	return []*modelClaim{p}
+}
+
+func (w *refModel) grant(all []*modelClaim) {
+	w.token++
+	for _, p := range all {
+		p.token, p.granted = w.token, w.clock
+	}
+}
+
+// markNotified records that a caller may have been notified of the grant, either through an attempt that is still
+// attached or else permanently.
+func (p *modelClaim) markNotified(attempt uint64) {
+	if p.token == 0 {
+		return
+	}
+	if !slices.Contains(p.attempts, attempt) {
+		attempt = 0
+	}
+	p.notified = append(p.notified, attempt)
+}
+
+// anyNotified reports whether any caller may act on the grant.
+func (p *modelClaim) anyNotified() bool {
+	return slices.ContainsFunc(p.notified, func(a uint64) bool { return a == 0 || slices.Contains(p.attempts, a) })
+}
+
+// permanentlyNotified reports whether a caller was notified of the grant other than through an attempt that can be
+// withdrawn.
+func (p *modelClaim) permanentlyNotified() bool { return slices.Contains(p.notified, 0) }
+
+// roundEndReason returns the reason why a round may no longer run. While the round is running, other requests wait
+// for it to finish.
+func (w *refModel) roundEndReason(k resourceKey, round string, runs int) EndReason {
+	if round == "" || slices.ContainsFunc(w.claimsAt(k, true), func(p *modelClaim) bool { return p.round == round }) {
+		return NotEnded
+	}
+	ran, latest := 0, true
+	for _, r := range slices.Backward(w.rounds[k.name]) {
+		switch {
+		case r.name != round:
+			latest = false
+		case r.how == Done:
+			return RoundAlreadyDone
+		case !latest:
+			return RoundAlreadyFailed
+		default:
+			ran++
+		}
+	}
+	if ran > 0 && ran >= runs {
+		return RoundAlreadyFailed
+	}
+	return NotEnded
+}
+
+// recordRun records the outcome of a holder's round, unless the job cannot have started.
+func (w *refModel) recordRun(p *modelClaim, how RoundState) {
+	if p.round != "" && p.token > 0 && (p.anyNotified() || how != Lost) {
+		w.rounds[p.at.name] = append(w.rounds[p.at.name], modelRound{p.round, how})
+	}
+	p.round = ""
+}
+
+// drop removes a claim. If it was behind another waiter, that waiter remains blocked as before.
+func (w *refModel) drop(p *modelClaim) {
+	behind := p.token == 0 && w.claimsAt(p.at, false)[0] != p
+	w.claims = slices.DeleteFunc(w.claims, func(o *modelClaim) bool { return o == p })
+	w.deleteEphemeralValue(p)
+	if !behind {
+		w.vacated = append(w.vacated, p.at)
+	}
+}
+
+// deleteEphemeralValue deletes the value that is tied to the grant of p.
+func (w *refModel) deleteEphemeralValue(p *modelClaim) {
+	if v := w.values[p.at.name]; v.grantToken != 0 && v.grantToken == p.token {
+		w.deleteValue(p.at.name)
+	}
+}
+
+// deleteValue returns the version of the deletion. A deletion gets a version only if some holder could write with a
+// token.
+func (w *refModel) deleteValue(name string) Version {
+	delete(w.values, name)
+	if !slices.ContainsFunc(w.claims, func(p *modelClaim) bool { return p.at.name == name && p.token > 0 && p.ended == NotEnded }) {
+		return 0
+	}
+	w.token++
+	w.deleted[name] = Version(w.token)
+	return Version(w.token)
+}
+
+// vacate ends a claim. A holder's claim may remain as a revoked claim.
+func (w *refModel) vacate(p *modelClaim, reason EndReason, why string, until Time) {
+	w.recordRun(p, Lost)
+	if p.token > 0 && until > w.clock {
+		p.until, p.abandonedAt, p.ended, p.endedAt, p.why = until, 0, reason, w.clock, why
+		w.deleteEphemeralValue(p)
+		return
+	}
+	w.drop(p)
+}
+
+func (w *refModel) endLease(l *modelLease, reason EndReason, why string) {
+	e := modelTombstone{id: l.id, reason: reason, when: w.clock, keyName: l.account}
+	for _, p := range w.claimsOf(l) {
+		if !l.explicit {
+			e.token, e.keyName = p.token, p.account
+		}
+		until := Time(0)
+		if reason == ForceReleased && p.token > 0 {
+			until = p.deadline(l)
+		}
+		w.vacate(p, reason, why, until)
+	}
+	w.tombstones = append(w.tombstones, e)
+	w.remove(l)
+}
+
+func (w *refModel) remove(l *modelLease) {
+	w.leases = slices.DeleteFunc(w.leases, func(o *modelLease) bool { return o == l })
+}
+
+// claimsOf lists the live claims of a lease.
+func (w *refModel) claimsOf(l *modelLease) (list []*modelClaim) {
+	for _, p := range w.claims {
+		if p.lease == l.id && p.until == 0 {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// hasExactNames reports whether an implicit lease has claims on exactly these names.
+func (w *refModel) hasExactNames(l *modelLease, name string, more []string) bool {
+	return l.explicit || slices.EqualFunc(append([]string{name}, more...), w.claimsOf(l),
+		func(name string, p *modelClaim) bool { return name == p.at.name })
+}
+
+func (w *refModel) lease(id ID) *modelLease {
+	for _, l := range w.leases {
+		if l.id == id {
+			return l
+		}
+	}
+	return nil
+}
+
+func (w *refModel) findClaim(l *modelLease, k resourceKey) *modelClaim {
+	for _, p := range w.claimsOf(l) {
+		if p.at == k {
+			return w.siblings(p)[0] // the first claim represents all
+		}
+	}
+	return nil
+}
+
+// findRevokedClaim finds the most recent revoked claim.
+func (w *refModel) findRevokedClaim(id ID, k resourceKey, t Token) *modelClaim {
+	for _, p := range slices.Backward(w.claimsAt(k, true)) {
+		if p.lease == id && p.until > 0 && (t == 0 || p.token == t) {
+			return p
+		}
+	}
+	return nil
+}
+
+// dropAll frees a revoked claim and its siblings.
+func (w *refModel) dropAll(p *modelClaim) {
+	for _, q := range slices.Clone(w.claims) {
+		if q == p || p.multiLock && q.token == p.token {
+			w.drop(q)
+		}
+	}
+}
+
+func (w *refModel) findTombstone(id ID) *modelTombstone {
+	for _, e := range slices.Backward(w.tombstones) {
+		if e.id == id && !e.grant {
+			return &e
+		}
+	}
+	return nil
+}
+
+func (w *refModel) leaseEndedResult(id ID) Result {
+	var last *modelClaim // the most recently revoked claim
+	for _, p := range w.claims {
+		if p.lease == id && p.ended != NotEnded && (last == nil || p.endedAt >= last.endedAt) {
+			last = p
+		}
+	}
+	e := w.findTombstone(id)
+	switch {
+	case e == nil && last == nil:
+		return Result{Code: LeaseEnded}
+	case e == nil:
+		return Result{Code: LeaseEnded, Reason: last.ended, Message: last.why, EndedAgo: w.clock.Sub(last.endedAt)}
+	}
+	out := Result{Code: LeaseEnded, Reason: e.reason, EndedAgo: w.clock.Sub(e.when)}
+	switch {
+	case e.reason == RoundAlreadyDone || e.reason == RoundAlreadyFailed:
+		out.Code = Code(e.reason.String())
+	case e.reason == ForceReleased && last != nil && last.endedAt == e.when:
+		out.Message = last.why
+	}
+	return out
+}
+
+func (w *refModel) lockHeldResult(k resourceKey) Result {
+	out := Result{Code: LockHeld, QueueLength: len(w.claimsAt(k, false))}
+	for _, p := range w.claimsAt(k, true) {
+		left := p.until.Sub(w.clock)
+		if p.until == 0 {
+			left = p.deadline(w.lease(p.lease)).Sub(w.clock)
+		}
+		out.Holders = append(out.Holders, Holder{Token: p.token, ExpiresIn: left, EndReason: p.ended})
+		if out.RetryAfter == 0 || left < out.RetryAfter {
+			out.RetryAfter = left
+		}
+	}
+	return out
+}
+
+// blockedResult reports the first lock of a request that has a holder, or else the last lock.
+func (w *refModel) blockedResult(c *Command) Result {
+	k := resourceKey{c.Space, c.Name}
+	for _, more := range c.ExtraNames {
+		if len(w.claimsAt(k, true)) == 0 {
+			k.name = more
+		}
+	}
+	return w.lockHeldResult(k)
+}
+
+func (w *refModel) claimResult(l *modelLease, p *modelClaim) Result {
+	out := Result{Token: p.token, State: Holding, Remaining: l.deadline.Sub(w.clock)}
+	if p.token == 0 {
+		out.State, out.Position = Waiting, slices.Index(w.claimsAt(p.at, false), p)+1
+	}
+	return out
+}
+
+func (w *refModel) leaseResult(l *modelLease) Result {
+	out := Result{Remaining: l.deadline.Sub(w.clock)}
+	for _, p := range w.claimsOf(l) {
+		r := w.claimResult(l, p)
+		if p.abandonedAt > 0 && p.token > 0 { // granted, but no caller was notified
+			r.State, r.Token = Waiting, 0
+		}
+		out.Claims = append(out.Claims, Claim{Space: p.at.space, Name: p.at.name, State: r.State, Token: r.Token})
+	}
+	return out
+}
+
+// refreshClaim records that the request behind an explicit lease's claim is alive. Once a caller has been notified of
+// the grant, the claim no longer needs a request.
+func (w *refModel) refreshClaim(l *modelLease, p *modelClaim) {
+	p.abandonedAt = 0
+	if l.explicit && p.at.space == Locks && !p.anyNotified() {
+		p.abandonedAt = w.clock.Add(10 * time.Second)
+	}
+}
+
+// deadline returns when the claim expires unless it is renewed.
+func (p *modelClaim) deadline(l *modelLease) Time {
+	if p.abandonedAt > 0 {
+		return min(p.abandonedAt, l.deadline)
+	}
+	return l.deadline
+}
+
+// renew restarts a lease's TTL. A waiting lock request gets a shorter one.
+func (w *refModel) renew(l *modelLease) {
+	d := l.ttl
+	if !l.explicit {
+		if p := w.claimsOf(l)[0]; p.at.space == Locks && p.token == 0 {
+			d = min(d, 10*time.Second)
+			if p.multiLock {
+				d = min(d, p.came.Add(70*time.Second).Sub(w.clock))
+			}
+		}
+	}
+	l.deadline = w.clock.Add(d)
+}
+
+// do runs one command, once.
+func (w *refModel) do(c Command) Result {
+	if c.Op == OpOpenSession {
+		w.opened++
+		w.sessions = append(w.sessions, &modelSession{id: w.opened, used: w.clock, answers: map[uint64]Result{}})
+		return Result{Session: w.opened}
+	}
+	i := slices.IndexFunc(w.sessions, func(s *modelSession) bool { return s.id == c.Session })
+	if i < 0 {
+		return Result{Code: UnknownSession}
+	}
+	s := w.sessions[i]
+	if c.Seq < s.low {
+		return Result{Code: StaleCommand}
+	}
+	if before, ok := s.answers[c.Seq]; ok {
+		return before
+	}
+	s.used, s.low = w.clock, max(s.low, c.MinPendingSeq)
+	if _, ran := s.answers[c.CancelSeq]; c.CancelSeq != 0 && !ran {
+		s.answers[c.CancelSeq] = Result{Code: StaleCommand}
+	}
+	out := w.run(&c)
+	s.answers[c.Seq] = out
+	w.grantWaiters()
+	return out
+}
+
+func (w *refModel) run(c *Command) Result {
+	k := resourceKey{c.Space, c.Name}
+	switch c.Op {
+	case OpConfigure:
+		return w.configure(c.Settings)
+	case OpCreateLease:
+		return w.create(c)
+	case OpAcquire:
+		out := w.acquire(c, k)
+		if out.Code == OK && c.Write != nil {
+			ends := Token(0)
+			if c.Write.Ephemeral {
+				ends = out.Token
+			}
+			w.write(c, ends)
+			out.Version = Version(w.token)
+		}
+		return out
+	case OpStore:
+		return w.store(c)
+	case OpForceRelease:
+		return w.forceRelease(c, k)
+	case OpRelease:
+		return w.release(c, k)
+	case OpKeepAlive, OpResume:
+		return w.keepAlive(c)
+	}
+	l := w.lease(c.Lease)
+	if attached := l != nil && w.findClaim(l, k) != nil && slices.Contains(w.findClaim(l, k).attempts, c.Attempt); c.Op == OpDisconnect && !attached {
+		defer w.detachFromRevoked(c, k)
+	}
+	if l == nil {
+		if e := w.findTombstone(c.Lease); c.Op == OpRevokeLease && e != nil && e.reason == Released {
+			return Result{Reason: Released}
+		}
+		return w.leaseEndedResult(c.Lease)
+	}
+	switch c.Op {
+	case OpRenewLease:
+		return w.renewAll(l)
+	case OpRevokeLease:
+		reason := Released
+		if c.Force {
+			reason = ForceReleased
+		}
+		w.endLease(l, reason, c.Message)
+		return Result{Reason: reason}
+	case OpRenew:
+		p := w.findClaim(l, k)
+		if p == nil {
+			return w.notHolderResult(l, k, 0)
+		}
+		if p.token == 0 && k.space == Locks {
+			return Result{Code: NotHolder}
+		}
+		if c.Fields&FieldValue != 0 {
+			p.value = c.Value
+		}
+		p.markNotified(0)
+		w.refreshClaim(l, p)
+		w.renew(l)
+		return w.claimResult(l, p)
+	case OpEndWait, OpDisconnect, OpDetach:
+		if p := w.findClaim(l, k); p != nil {
+			return w.endAttempt(c, l, p)
+		}
+		return w.notHolderResult(l, k, 0)
+	}
+	panic("the twin knows no such operation")
+}
+
+// store writes or deletes a value if the writer holds the lock and the preconditions are met.
+func (w *refModel) store(c *Command) Result {
+	holds := func(p *modelClaim) bool { return p.at.name == c.Name && p.token == c.Token && p.ended == NotEnded }
+	v := w.values[c.Name]
+	if deleted := w.deleted[c.Name]; v.version == 0 && c.Token != 0 && deleted > Version(c.Token) {
+		v.version = deleted
+	}
+	switch _, found := w.values[c.Name]; {
+	case c.Token != 0 && !slices.ContainsFunc(w.claims, holds):
+		return Result{Code: StaleToken}
+	case c.IfVersion != nil && *c.IfVersion != v.version:
+		return Result{Code: ValueChanged, Version: v.version}
+	case c.Write == nil:
+		if !found && c.Token == 0 {
+			return Result{}
+		}
+		return Result{Version: w.deleteValue(c.Name)}
+	}
+	if !slices.ContainsFunc(w.claims, func(p *modelClaim) bool { return p.token == v.grantToken && p.ended == NotEnded }) {
+		v.grantToken = 0
+	}
+	w.write(c, v.grantToken)
+	return Result{Version: Version(w.token)}
+}
+
+func (w *refModel) write(c *Command, ends Token) {
+	w.token++
+	w.values[c.Name] = modelValue{c.Write.Data, Version(w.token), ends}
+}
+
+func (w *refModel) keepAlive(c *Command) (out Result) {
+	for _, k := range c.Renewals {
+		l := w.lease(k.Lease)
+		if l == nil {
+			over := w.leaseEndedResult(k.Lease)
+			out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseEnded, Reason: over.Reason, Message: over.Message})
+			continue
+		}
+		p := w.findClaim(l, resourceKey{k.Space, k.Name})
+		if c.Op == OpResume {
+			if l.explicit || p == nil || p.token == 0 || !w.hasExactNames(l, k.Name, k.ExtraNames) {
+				out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseMismatch})
+				continue
+			}
+			if k.Attempt != 0 && !slices.Contains(p.attempts, k.Attempt) {
+				p.attempts = append(p.attempts, k.Attempt)
+			}
+			p.markNotified(k.Attempt)
+			w.refreshClaim(l, p)
+			w.renew(l)
+		}
+		if p == nil || l.explicit && k.Hold || k.Attempt != 0 && !slices.Contains(p.attempts, k.Attempt) {
+			out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseMismatch})
+			continue
+		}
+		if k.Hold {
+			p.markNotified(k.Attempt)
+		}
+		switch waits := p.token == 0 && p.at.space == Locks; {
+		case waits && l.explicit:
+			w.refreshClaim(l, p)
+		case waits || k.Hold:
+			w.renew(l)
+		}
+		r := w.claimResult(l, p)
+		kept := RenewalResult{State: r.State, Token: r.Token, Remaining: r.Remaining, Position: r.Position}
+		if c.Op == OpResume {
+			kept.Owner, kept.Limit = l.owner, p.limit
+		}
+		out.Renewals = append(out.Renewals, kept)
+	}
+	return out
+}
+
+func (w *refModel) notHolderResult(l *modelLease, k resourceKey, t Token) Result {
+	if !l.explicit {
+		return Result{Code: LeaseMismatch}
+	}
+	if p := w.findRevokedClaim(l.id, k, t); p != nil {
+		return Result{Code: NotHolder, Reason: p.ended, Message: p.why}
+	}
+	return Result{Code: NotHolder}
+}
+
+func (w *refModel) unusable(c *Command) bool {
+	keeps := slices.ContainsFunc(w.claims, func(p *modelClaim) bool { return p.lease == c.Lease && p.ended != NotEnded })
+	return keeps || w.findTombstone(c.Lease) != nil || c.Fields&FieldLease != 0 && strings.HasPrefix(string(c.Lease), "sl_")
+}
+
+func (w *refModel) exceeds(c *Command) bool {
+	has := len(c.ExtraNames)
+	for _, p := range w.claims {
+		if p.account == c.KeyName {
+			has++
+		}
+	}
+	for _, l := range w.leases {
+		if l.explicit && l.account == c.KeyName {
+			has++
+		}
+	}
+	return c.KeyName != "" && has >= int(c.Quota)
+}
+
+// configure changes the specified limits. It does not affect existing leases.
+func (w *refModel) configure(change *Settings) Result {
+	for limit, to := range map[*uint64]uint64{&w.settings.MaxLeases: change.MaxLeases,
+		&w.settings.MaxWaiters: change.MaxWaiters, &w.settings.MaxTombstones: change.MaxTombstones} {
+		if to > 0 {
+			*limit = to
+		}
+	}
+	if change.MinTTL > 0 {
+		w.settings.MinTTL = change.MinTTL
+	}
+	return Result{}
+}
+
+// checkQuota rejects a command if there is no capacity for a lease or for its eventual tombstone. An API key's
+// tombstones may not outnumber the free slots.
+func (w *refModel) checkQuota(c *Command, newLease bool) Code {
+	left, own := int(w.settings.MaxTombstones)-len(w.leases)-len(w.tombstones), 0
+	for _, e := range w.tombstones {
+		if c.KeyName != "" && e.keyName == c.KeyName {
+			own++
+		}
+	}
+	switch {
+	case newLease && len(w.leases) >= int(w.settings.MaxLeases), left <= 0:
+		return TooManyLeases
+	case own >= left:
+		return QuotaExceeded
+	}
+	return OK
+}
+
+func paramsDiffer(c *Command, l *modelLease) bool {
+	return c.Fields&FieldOwner != 0 && c.Owner != l.owner || c.Fields&FieldTTL != 0 && c.TTL != l.ttl
+}
+
+func (w *refModel) create(c *Command) Result {
+	l := w.lease(c.Lease)
+	switch {
+	case l == nil && w.unusable(c):
+		return w.leaseEndedResult(c.Lease)
+	case l == nil && c.TTL < w.settings.MinTTL:
+		return Result{Code: InvalidTTL}
+	case l == nil && w.exceeds(c):
+		return Result{Code: QuotaExceeded}
+	case l == nil && w.checkQuota(c, true) != OK:
+		return Result{Code: w.checkQuota(c, true)}
+	case l == nil:
+		l = &modelLease{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, account: c.KeyName}
+		w.leases = append(w.leases, l)
+		w.renew(l)
+		out := w.leaseResult(l)
+		out.Created = true
+		return out
+	case !l.explicit || paramsDiffer(c, l) || c.Fields&FieldMetadata != 0 && !slices.Equal(c.Metadata, l.metadata):
+		return Result{Code: LeaseMismatch}
+	}
+	return w.renewAll(l)
+}
+
+// renewAll reports all of a lease's claims to the caller. A lock that is granted while its request is waiting still
+// belongs to that request.
+func (w *refModel) renewAll(l *modelLease) Result {
+	for _, p := range w.claimsOf(l) {
+		if p.abandonedAt == 0 {
+			p.markNotified(0)
+		}
+	}
+	w.renew(l)
+	return w.leaseResult(l)
+}
+
+func (w *refModel) acquire(c *Command, k resourceKey) Result {
+	if (c.Space == Elections || len(c.ExtraNames) > 0) && c.Limit != 1 {
+		return Result{Code: InvalidLimit}
+	}
+	l := w.lease(c.Lease)
+	if l == nil && w.unusable(c) {
+		return w.leaseEndedResult(c.Lease)
+	}
+	if l == nil && c.TTL < w.settings.MinTTL {
+		return Result{Code: InvalidTTL}
+	}
+	if l != nil {
+		if p := w.findClaim(l, k); p != nil {
+			return w.reacquire(c, l, p)
+		}
+		if !l.explicit || c.Hold || len(c.ExtraNames) > 0 || paramsDiffer(c, l) {
+			return Result{Code: LeaseMismatch}
+		}
+	}
+	if former := w.findRevokedClaim(c.Lease, k, 0); c.Reclaim && former != nil && len(w.claimsAt(k, true)) == 1 && len(w.claimsAt(k, false)) == 0 {
+		w.claims = slices.DeleteFunc(w.claims, func(p *modelClaim) bool { return p == former })
+		defer func() {
+			if w.findClaim(l, k) == nil { // the acquire was rejected, so the lock stays blocked
+				w.claims = append(w.claims, former)
+			}
+		}()
+	}
+	round, runs := "", 1
+	if c.Round != nil {
+		round, runs = c.Round.Name, int(c.Round.MaxRuns)
+		if over := w.roundEndReason(k, round, runs); over != NotEnded {
+			return Result{Code: Code(over.String())}
+		}
+	}
+	now, names := true, []resourceKey{k}
+	for _, more := range c.ExtraNames {
+		names = append(names, resourceKey{k.space, more})
+	}
+	for _, k := range names {
+		waiting := len(w.claimsAt(k, false))
+		switch free := waiting == 0 && w.hasCapacity(k, c.Limit); {
+		case free:
+		case !c.Wait:
+			return w.lockHeldResult(k)
+		case waiting >= int(w.settings.MaxWaiters):
+			return Result{Code: TooManyWaiters, QueueLength: waiting}
+		default:
+			now = false
+		}
+	}
+	switch {
+	case w.exceeds(c):
+		return Result{Code: QuotaExceeded}
+	case w.checkQuota(c, l == nil) != OK:
+		return Result{Code: w.checkQuota(c, l == nil)}
+	}
+	var all []*modelClaim
+	for _, k := range names {
+		all = append(all, &modelClaim{at: k, lease: c.Lease, limit: c.Limit, round: round, runs: runs, metadata: c.Metadata,
+			value: c.Value, account: c.KeyName, multiLock: len(names) > 1, came: w.clock})
+	}
+	p := all[0]
+	if c.Attempt != 0 {
+		p.attempts = []uint64{c.Attempt}
+	}
+	w.claims = append(w.claims, all...)
+	if now {
+		w.grant(all)
+		p.markNotified(c.Attempt)
+	}
+	if l == nil {
+		l = &modelLease{id: c.Lease, owner: c.Owner, ttl: c.TTL}
+		w.leases = append(w.leases, l)
+		w.renew(l)
+	}
+	w.refreshClaim(l, p)
+	out := w.claimResult(l, p)
+	out.Created = true
+	return out
+}
+
+// reacquire handles an acquire by a lease that already has a claim.
+func (w *refModel) reacquire(c *Command, l *modelLease, p *modelClaim) Result {
+	g := c.Fields
+	if (c.Hold || len(c.ExtraNames) > 0) && l.explicit || paramsDiffer(c, l) || g&FieldLimit != 0 && c.Limit != p.limit || g&FieldRound != 0 &&
+		c.Round.name() != p.round ||
+		g&FieldMetadata != 0 && !slices.Equal(c.Metadata, p.metadata) || g&FieldValue != 0 && c.Value != p.value {
+		return Result{Code: LeaseMismatch}
+	}
+	if !w.hasExactNames(l, c.Name, c.ExtraNames) {
+		return Result{Code: LeaseMismatch}
+	}
+	if p.token == 0 && !c.Wait {
+		return w.blockedResult(c)
+	}
+	if c.Attempt != 0 && !slices.Contains(p.attempts, c.Attempt) {
+		p.attempts = append(p.attempts, c.Attempt) // the generator stays below MaxAttempts
+	}
+	p.markNotified(c.Attempt)
+	w.refreshClaim(l, p)
+	if !l.explicit {
+		w.renew(l)
+	}
+	return w.claimResult(l, p)
+}
+
+// recordRelease notes that an explicit lease has released a grant.
+func (w *refModel) recordRelease(l *modelLease, p *modelClaim) {
+	l.gaveUp = append(l.gaveUp, p.token)
+	w.tombstones = append(w.tombstones, modelTombstone{id: l.id, grant: true, name: p.at.name, reason: Released, when: w.clock, token: p.token, keyName: p.account})
+}
+
+func (w *refModel) release(c *Command, k resourceKey) Result {
+	l := w.lease(c.Lease)
+	former := w.findRevokedClaim(c.Lease, k, c.Token)
+	e := w.findTombstone(c.Lease)
+	if l == nil {
+		switch {
+		case former != nil:
+			if e == nil || e.reason != Released {
+				w.tombstones = append(w.tombstones, modelTombstone{id: c.Lease, reason: Released, when: w.clock, token: former.token, keyName: former.account})
+			}
+			w.dropAll(former)
+			return Result{Token: former.token, Reason: Released}
+		case e != nil && e.reason == Released:
+			return Result{Reason: Released}
+		}
+		return w.leaseEndedResult(c.Lease)
+	}
+	p := w.findClaim(l, k)
+	if p != nil && (c.Token == 0 || c.Token == p.token) {
+		if p.token > 0 && l.explicit && c.Token == 0 {
+			return Result{Code: TokenRequired}
+		}
+		if c.NotStarted {
+			p.attempts, p.notified = nil, nil
+		}
+		if how := Done; c.ExitCode != nil {
+			if *c.ExitCode != 0 {
+				how = Failed
+			}
+			w.recordRun(p, how)
+		}
+		if !l.explicit {
+			w.endLease(l, Released, "")
+			return Result{Token: p.token}
+		}
+		if p.token > 0 {
+			w.recordRelease(l, p)
+		}
+		w.vacate(p, Released, "", 0)
+		return Result{Token: p.token}
+	}
+	switch {
+	case former != nil && c.Token == 0:
+		return Result{Code: TokenRequired}
+	case former != nil:
+		w.recordRelease(l, former)
+		w.dropAll(former)
+		return Result{Token: former.token}
+	case slices.ContainsFunc(w.tombstones, func(e modelTombstone) bool { return e.grant && e.id == l.id && e.name == c.Name && e.token == c.Token }):
+		return Result{Token: c.Token}
+	case p != nil:
+		return Result{Code: StaleToken}
+	}
+	return w.notHolderResult(l, k, c.Token)
+}
+
+// endAttempt withdraws an attempt as the guarantees require:
+//   - Fairness: a caller that is still waiting through another sidecar keeps its position.
+//   - A sidecar never releases what a client holds: only a caller that has disconnected gives up a grant.
+//   - Mutual exclusion: a grant that a caller may have seen is never undone by an operation that cannot know whether
+//     it did.
+func (w *refModel) endAttempt(c *Command, l *modelLease, p *modelClaim) Result {
+	i := slices.Index(p.attempts, c.Attempt)
+	switch {
+	case i < 0 && c.Op == OpEndWait:
+		return Result{State: Waiting}
+	case i < 0:
+		return Result{}
+	case c.Op == OpDetach:
+		p.attempts = slices.Delete(p.attempts, i, i+1)
+		if p.token > 0 && slices.Contains(p.notified, c.Attempt) { // the client's current attempts do not resume this one
+			p.attempts, p.detached = append(p.attempts, c.Attempt), append(p.detached, c.Attempt)
+		}
+		w.shorten(l, p)
+		return Result{}
+	case c.Op == OpEndWait && p.token > 0:
+		p.markNotified(c.Attempt)
+		w.refreshClaim(l, p)
+		if !l.explicit {
+			w.renew(l)
+		}
+		return w.claimResult(l, p)
+	case c.Op == OpEndWait:
+		if p.attempts = p.attempts[i+1:]; len(p.attempts) > 0 {
+			return Result{State: Waiting}
+		}
+		all := w.siblings(p)
+		w.abandonClaim(l, p)
+		out := w.lockHeldResult(all[0].at)
+		for _, q := range all[1:] {
+			if len(out.Holders) == 0 {
+				out = w.lockHeldResult(q.at)
+			}
+		}
+		out.Code = WaitTimeout
+		return out
+	}
+	w.disconnect(c, l, p, i)
+	return Result{}
+}
+
+// disconnect handles a caller that has disconnected. Other callers may still need the claim.
+func (w *refModel) disconnect(c *Command, l *modelLease, p *modelClaim, i int) {
+	others := p.token > 0 && !c.GrantDelivered && slices.Contains(p.notified, 0)
+	var still []uint64
+	for at, id := range p.attempts {
+		before := at < i && c.SupersedesEarlier && (p.token == 0 || c.GrantDelivered) && id>>32 == c.Attempt>>32 // its own, through the same sidecar
+		resumed := at < i && c.GrantDelivered && slices.Contains(p.detached, id)
+		if at != i && !before && !resumed {
+			still = append(still, id)
+		}
+	}
+	p.attempts = still
+	if c.GrantDelivered {
+		p.markNotified(0)
+	}
+	switch {
+	case len(still) > 0 || others:
+		w.shorten(l, p)
+	case c.GrantDelivered && p.token > 0 && !l.explicit:
+		w.endLease(l, Disconnected, "")
+	default:
+		w.abandonClaim(l, p)
+	}
+}
+
+func (w *refModel) abandonClaim(l *modelLease, p *modelClaim) {
+	for _, q := range w.siblings(p) {
+		w.vacate(q, Disconnected, "", 0)
+	}
+	if !l.explicit {
+		w.remove(l)
+	}
+}
+
+// shorten makes a grant that no caller was notified of expire as soon as a waiter would.
+func (w *refModel) shorten(l *modelLease, p *modelClaim) {
+	short := w.clock.Add(min(l.ttl, 10*time.Second))
+	if p.token > 0 && !p.anyNotified() && !l.explicit && p.at.space == Locks && l.deadline > short {
+		l.deadline = short
+	}
+	if p.token > 0 && (p.abandonedAt == 0 || p.anyNotified()) {
+		w.refreshClaim(l, p)
+	}
+}
+
+// detachFromRevoked handles a caller that disconnects after its lease has lost the grant. If no caller was notified
+// of that grant, no work ran, and the claim is freed.
+func (w *refModel) detachFromRevoked(c *Command, k resourceKey) {
+	p := w.findRevokedClaim(c.Lease, k, 0)
+	if p == nil || c.GrantDelivered || !slices.Contains(p.attempts, c.Attempt) {
+		return
+	}
+	p.attempts = slices.DeleteFunc(p.attempts, func(id uint64) bool { return id == c.Attempt })
+	if !p.anyNotified() {
+		w.dropAll(p)
+	}
+}
+
+func (w *refModel) forceRelease(c *Command, k resourceKey) Result {
+	for _, p := range w.claimsAt(k, true) {
+		if p.token != c.Token || c.Lease != "" && c.Lease != p.lease {
+			continue
+		}
+		if c.DeleteValue {
+			defer func() {
+				if _, found := w.values[c.Name]; found {
+					w.deleteValue(c.Name)
+				}
+			}()
+		}
+		if p.until > 0 {
+			if c.Immediate {
+				w.dropAll(p)
+				return Result{Token: p.token}
+			}
+			return Result{Token: p.token, FreeIn: p.until.Sub(w.clock)}
+		}
+		l := w.lease(p.lease)
+		until := p.deadline(l)
+		if c.Immediate {
+			until = 0
+		}
+		out := Result{Token: p.token, FreeIn: max(0, until.Sub(w.clock))}
+		all := w.siblings(p)
+		for _, q := range all {
+			w.vacate(q, ForceReleased, c.Message, until)
+		}
+		if !l.explicit {
+			w.tombstones = append(w.tombstones, modelTombstone{id: l.id, reason: ForceReleased, when: w.clock, token: p.token, keyName: p.account})
+			w.remove(l)
+		}
+		return out
+	}
+	return Result{Code: StaleToken}
+}

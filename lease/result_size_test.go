@@ -1,0 +1,50 @@
+package lease
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// 6,000 clients, the most that three nodes accept, are rejected at the same time. Each result lists 16 holders and is
+// cached by every replica.
+func TestRejection_HoldersWithMetadata_TakesLittleMemory(t *testing.T) {
+	r := newFixture(t)
+	big := []Pair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}
+	for i := range 16 {
+		r.wantHeld(r.do(acquire("slots", fmt.Sprintf("h%d", i), limit(16), metadata(big...), ttl(time.Hour))))
+	}
+	for n := range 3 {
+		id := r.openSession(fmt.Sprintf("n%d", n))
+		for i := range 2000 {
+			c := acquire("slots", fmt.Sprintf("c%d-%d", n, i), limit(16))
+			c.CommandID = CommandID{Session: id, Seq: uint64(i + 1), MinPendingSeq: 1}
+			if got := r.apply(c)[0]; got.Code != LockHeld || len(got.Holders) != 16 || got.Holders[0].Metadata != nil ||
+				got.Holders[0].Owner == "" || got.Holders[0].Token == 0 || got.Holders[0].ExpiresIn == 0 {
+				t.Fatalf("%+v", got)
+			}
+		}
+		live, _ := r.s.sessions.Get(id)
+		if live.results.Len() != 2000 || live.bytes > 3<<20 {
+			t.Errorf("%d stored results take %d bytes", live.results.Len(), live.bytes)
+		}
+	}
+}
+
+// The cached results of a session are also limited in bytes. The oldest are evicted.
+func TestSession_LargeResults_AreBounded(t *testing.T) {
+	r := newFixture(t)
+	id := r.openSession("n1")
+	big := []Pair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}
+	last := uint64(MaxSessionBytes/MaxMetadataBytes + 10)
+	for i := range last {
+		c := acquire(fmt.Sprint("l", i), fmt.Sprint("o", i), metadata(big...))
+		c.CommandID = CommandID{Session: id, Seq: i + 1, MinPendingSeq: 1}
+		r.wantHeld(r.applyUnchecked(c)[0])
+	}
+	r.check()
+	if live, _ := r.s.sessions.Get(id); live.bytes > MaxSessionBytes || live.minPendingSeq < 2 || live.results.Len() < int(last)/2 {
+		t.Errorf("%d results take %d bytes", live.results.Len(), live.bytes)
+	}
+}

@@ -1,0 +1,186 @@
+package metrics
+
+import (
+	"reflect"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Unknown marks a value that the node does not know. The series is then omitted, because a 0 would trigger alerts.
+// For limits, 0 means unknown.
+const Unknown = -1
+
+// Gauges is a snapshot of a node's gauge values. Each field with a gauge tag is exported as a series of that name.
+// The tag nodes:"max" marks values that are the same on every node.
+type Gauges struct {
+	Ready            bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is not stopping and needs no operator."`
+	HasLeader        bool    `gauge:"raft_has_leader" help:"1 if this node knows a Raft leader."`
+	IsRaftLeader     bool    `gauge:"raft_is_leader" help:"1 if this node is the Raft leader."`
+	HealthyVoters    int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
+	FailureTolerance int     `gauge:"raft_failure_tolerance" help:"How many more voters may fail before the group stops. Absent if unknown." nodes:"max"`
+	Term             uint64  `gauge:"raft_term" help:"Raft term." nodes:"max"`
+	LastIndex        uint64  `gauge:"raft_last_index" help:"Index of the last log entry."`
+	CommitIndex      uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed."`
+	AppliedIndex     uint64  `gauge:"raft_applied_index" help:"Highest log index that this node has applied."`
+	CommitWait       float64 `gauge:"raft_commit_wait_seconds" help:"Age of the oldest log entry that this node, as Raft leader, has not committed, in seconds. 0 if there is none."`
+	ReplicaAge       float64 `gauge:"replica_age_seconds" help:"Age of the data that a local read returns, in seconds."`
+
+	Streams    int `gauge:"streams" help:"Open streams: holds and events."`
+	MaxStreams int `gauge:"streams_limit" help:"Maximum number of open streams."`
+
+	CallsRunning    int `gauge:"pipeline_calls_running" help:"Calls of pipelines that are being answered."`
+	MaxCallsRunning int `gauge:"pipeline_calls_running_limit" help:"Maximum of sidelock_pipeline_calls_running."`
+	CallsWaiting    int `gauge:"pipeline_calls_waiting" help:"Calls of pipelines that wait for a lock."`
+	MaxCallsWaiting int `gauge:"pipeline_calls_waiting_limit" help:"Maximum of sidelock_pipeline_calls_waiting."`
+	CallsHeld       int `gauge:"pipeline_calls_held" help:"Locks that are held through pipelines."`
+	MaxCallsHeld    int `gauge:"pipeline_calls_held_limit" help:"Maximum of sidelock_pipeline_calls_held."`
+
+	Connections    int `gauge:"connections" help:"Open connections of clients."`
+	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open connections of clients. Above it, idle ones are closed."`
+
+	// Replicated state, as far as this node has applied it.
+	Leases              int    `gauge:"leases" help:"Active leases." nodes:"max"`
+	MaxLeases           uint64 `gauge:"leases_limit" help:"Maximum number of leases." nodes:"max"`
+	LocksHeld           int    `gauge:"locks_held" help:"Locks that are held." nodes:"max"`
+	ElectionsWithLeader int    `gauge:"elections_led" help:"Elections that have a leader." nodes:"max"`
+	Waiters             int    `gauge:"waiters" help:"Leases that wait for a lock or stand by in an election." nodes:"max"`
+	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, with overhead." nodes:"max"`
+	MaxStateBytes       uint64 `gauge:"state_bytes_limit" help:"Maximum of sidelock_state_bytes." nodes:"max"`
+
+	Values        int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
+	ValueBytes    uint64 `gauge:"value_bytes" help:"Size of the values of locks in bytes, with overhead." nodes:"max"`
+	MaxValueBytes uint64 `gauge:"value_bytes_limit" help:"Maximum of sidelock_value_bytes: a quarter of sidelock_state_bytes_limit." nodes:"max"`
+
+	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the group. It rises a day after an upgrade of all sidecars." nodes:"max"`
+
+	DataDirBytes        int64 `gauge:"data_bytes" help:"Size of the data directory in bytes."`
+	FilesystemFreeBytes int64 `gauge:"data_free_bytes" help:"Free bytes on the file system of the data directory."`
+	FilesystemSizeBytes int64 `gauge:"data_size_bytes" help:"Size of the file system of the data directory in bytes."`
+
+	AuditLost int64 `gauge:"audit_lines_lost" help:"Lines that the audit log lacks since the start, because they could not be written. Absent without --audit-log."`
+
+	// The remaining fields are exported as labeled series.
+	ClusterID    string                 // empty, and not exported, until the node has a cluster
+	Role         string                 // "voter", "spare" or "agent"; empty until the node has joined
+	NodesByRole  map[string]int         // nil if unknown
+	Certificates map[string]Certificate // by use: "peer", "ca" or "api"
+	Holds        Holds                  // holds open on this node
+	Resources    []Resource             // resources selected for their own series
+	Rounds       []Round                // for up to MaxNames locks
+}
+
+// Certificate holds the times at which a certificate expires and should be renewed, in Unix seconds.
+type Certificate struct{ ExpiresAt, RenewAt float64 }
+
+// Holds counts the open holds on a node by state.
+type Holds struct {
+	Waiting  int // queued
+	Holding  int // held and renewed on time
+	Jeopardy int // held, but not renewed for half of the TTL
+}
+
+// Round describes the current or most recent round of a periodic job that runs under a lock.
+type Round struct {
+	Lock, Node string  // Node is the sidecar that the round was started through
+	StartedAt  float64 // Unix seconds
+	Duration   float64 // seconds; the time so far if still running
+	NextAt     float64 // Unix seconds when the next round is due; 0 if unknown
+	Overdue    float64 // seconds since an outstanding round became due or failed; 0 if none
+}
+
+// Resource holds the number of holders and waiters of a lock or an election.
+type Resource struct {
+	Kind, Name       string
+	Holders, Waiters int
+}
+
+// gaugeCollector collects all gauges from a single call to the source, so that they are consistent with each other.
+type gaugeCollector struct{ m *Metrics }
+
+var _ prometheus.Collector = gaugeCollector{}
+
+// Describe sends no descriptors, because the set of series depends on what the node knows.
+func (gaugeCollector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect calls the source once and exports its values.
+func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
+	source := gc.m.source.Load()
+	if source == nil {
+		return
+	}
+	g := (*source)()
+	emit := func(name string, v float64, labels prometheus.Labels, help string) {
+		desc := prometheus.NewDesc(prometheus.BuildFQName(namespace, "", name), help, nil, labels)
+		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, v)
+	}
+	for field, value := range reflect.ValueOf(g).Fields() {
+		name, help := field.Tag.Get("gauge"), field.Tag.Get("help")
+		if field.Tag.Get("nodes") == "max" {
+			help += helpUseMax
+		}
+		if v := gaugeValue(value); name != "" && v != Unknown && (v != 0 || !strings.HasSuffix(name, "_limit")) {
+			emit(name, v, nil, help)
+		}
+	}
+	if g.ClusterID != "" {
+		emit("cluster_info", 1, prometheus.Labels{"cluster_id": g.ClusterID},
+			"ID of the group; the value is always 1."+helpUseMax)
+	}
+	for _, role := range []string{"voter", "spare", "agent"} {
+		has := 0.0
+		if role == g.Role {
+			has = 1
+		}
+		if g.Role != "" {
+			emit("role", has, prometheus.Labels{"role": role}, "1 for the role of this node: voter, spare or agent.")
+		}
+	}
+	for role, count := range g.NodesByRole {
+		emit("sidecars", float64(count), prometheus.Labels{"role": role},
+			"Sidecars of the group, by role. Absent if unknown."+helpUseMax)
+	}
+	for use, c := range g.Certificates {
+		emit("certificate_expiry_timestamp_seconds", c.ExpiresAt, prometheus.Labels{"use": use},
+			"Unix time when the certificate for peer, ca or api expires.")
+		emit("certificate_due_timestamp_seconds", c.RenewAt, prometheus.Labels{"use": use},
+			"Unix time from which the certificate for peer, ca or api should be replaced.")
+	}
+	for state, count := range map[string]int{
+		"waiting": g.Holds.Waiting, "holding": g.Holds.Holding, "jeopardy": g.Holds.Jeopardy,
+	} {
+		emit("holds", float64(count), prometheus.Labels{"state": state},
+			"Open hold streams: waiting, holding, or in jeopardy, when half of the TTL has passed without a renewal.")
+	}
+	for _, r := range g.Rounds {
+		lock := prometheus.Labels{"name": r.Lock}
+		emit("round_begin_timestamp_seconds", r.StartedAt, prometheus.Labels{"name": r.Lock, "node": r.Node},
+			"Unix time when the last round of a job began, and the sidecar that it came through."+helpUseMax)
+		emit("round_duration_seconds", r.Duration, lock, "Seconds that the last round of a job took, or takes so far."+helpUseMax)
+		emit("round_undone_seconds", r.Overdue, lock,
+			"Seconds since a round of a job is due, or has failed, that nobody has done. 0 if there is none."+helpUseMax)
+		if r.NextAt != 0 {
+			emit("round_next_timestamp_seconds", r.NextAt, lock, "Unix time when the next round of a job is due."+helpUseMax)
+		}
+	}
+	for _, n := range g.Resources {
+		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
+		emit("name_holders", float64(n.Holders), labels, "Holders of names in --metrics-names."+helpUseMax)
+		emit("name_waiters", float64(n.Waiters), labels, "Waiting clients of names in --metrics-names."+helpUseMax)
+	}
+}
+
+// gaugeValue converts an unlabeled field of Gauges to a sample value.
+func gaugeValue(v reflect.Value) float64 {
+	switch {
+	case v.CanInt():
+		return float64(v.Int())
+	case v.CanUint():
+		return float64(v.Uint())
+	case v.CanFloat():
+		return v.Float()
+	case v.Kind() == reflect.Bool && v.Bool():
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,750 @@
+package raftnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/test/support/history"
+)
+
+// clientOp records one client request and its outcome.
+type clientOp struct {
+	op                 lease.Op
+	host               string
+	name               string
+	lease              lease.ID
+	marker             string // identifies the command in the log; not sent in a release
+	attempt            uint64
+	ttl                time.Duration
+	waits              bool
+	disconnected       bool
+	sentAt, returnedAt time.Time
+	out                locks.TimedResult
+	err                error
+}
+
+func (c *clientOp) code() lease.Code {
+	var e *Error
+	if errors.As(c.err, &e) {
+		return e.Code
+	}
+	return c.out.Code
+}
+
+// clientRead records one query and its result.
+type clientRead struct {
+	host               string
+	local              bool
+	query              lease.Query
+	sentAt, returnedAt time.Time
+	result             lease.QueryResult
+	info               locks.ReadInfo
+	err                error
+}
+
+// newInterval returns the interval during which a client relies on a grant that it requested with cmd.
+func newInterval(cmd lease.Command, token lease.Token, start, end time.Time) *history.Interval {
+	return &history.Interval{Name: cmd.Name, Holder: string(cmd.Lease), Token: uint64(token), Start: start, End: end,
+		Limit: cmp.Or(int(cmd.Limit), math.MaxInt)} // in a command, 0 means no limit
+}
+
+// clientHistory records everything that the clients observed.
+type clientHistory struct {
+	mu           sync.Mutex
+	calls        []*clientOp
+	reads        []*clientRead
+	intervals    []*history.Interval
+	safeUntil    map[lease.ID]time.Time // the latest deadline reported to each hold
+	grantedHolds int                    // number of holds that were granted
+	nextMarker   atomic.Uint64
+
+	leaderReports []leaderReport               // the leaders that sidecars reported
+	releasedVia   map[lease.ID]map[string]bool // the sidecars through which each lease was released
+}
+
+func newHistory() *clientHistory {
+	return &clientHistory{safeUntil: map[lease.ID]time.Time{}, releasedVia: map[lease.ID]map[string]bool{}}
+}
+
+// testClient is a client that sends each request to a random sidecar.
+type testClient struct {
+	cluster *testCluster
+	history *clientHistory
+	name    string
+	rng     *rand.Rand
+	count   int
+
+	yieldsBeforeCancel int // scheduler yields before it cancels a request
+}
+
+func (c *testClient) newLeaseID() lease.ID {
+	c.count++
+	return lease.ID(fmt.Sprintf("%s-%06d-aaaaaaaaaaaaaaaa", c.name, c.count))
+}
+
+// pickNode returns a random running node. The node is nil if all of them stay down for a while.
+func (c *testClient) pickNode() (*testHost, *Node) {
+	for range 100 {
+		h := c.cluster.hosts[c.rng.IntN(len(c.cluster.hosts))]
+		if n := h.runningNode(); n != nil {
+			return h, n
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	return c.cluster.hosts[0], nil
+}
+
+// send submits a command and records it in the history. The wait argument applies to acquires. If cancelAfter is not
+// 0, the client disconnects after that time.
+func (c *testClient) send(cmd lease.Command, wait, cancelAfter time.Duration) *clientOp {
+	h, n := c.pickNode()
+	return c.sendVia(h, n, cmd, wait, cancelAfter)
+}
+
+// sendVia is like send but uses the given node.
+func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, cancelAfter time.Duration) *clientOp {
+	if n == nil {
+		return &clientOp{err: replica.ErrClosing}
+	}
+	mark := fmt.Sprintf("m%d", c.history.nextMarker.Add(1))
+	switch cmd.Op {
+	case lease.OpAcquire:
+		cmd.Attempt, cmd.Owner = c.history.nextMarker.Load(), mark
+	case lease.OpRenew:
+		cmd.Value = mark // ignored, because the field mask omits it
+	}
+	op := &clientOp{op: cmd.Op, host: h.name, name: cmd.Name, lease: cmd.Lease, marker: mark, attempt: cmd.Attempt,
+		ttl: cmd.TTL, waits: wait > 0, sentAt: time.Now()}
+	ctx, cancel := context.WithTimeout(context.Background(), wait+4*time.Second)
+	defer cancel()
+	if cancelAfter > 0 {
+		yields := c.yieldsBeforeCancel // copied, because the next request overwrites it
+		stop := time.AfterFunc(cancelAfter, func() {
+			for range yields { // in fake time, the response may arrive at the same instant
+				runtime.Gosched()
+			}
+			cancel()
+		})
+		defer stop.Stop()
+	}
+	if cmd.Op == lease.OpAcquire && cmd.Space == lease.Locks {
+		op.out, op.err = n.Acquire(ctx, cmd, wait)
+	} else {
+		op.out, op.err = n.Do(ctx, cmd)
+	}
+	op.returnedAt, op.disconnected = time.Now(), errors.Is(ctx.Err(), context.Canceled)
+	if cmd.Op == lease.OpRelease {
+		c.recordRelease(cmd.Lease, h)
+	}
+	c.history.mu.Lock()
+	c.history.calls = append(c.history.calls, op)
+	c.history.mu.Unlock()
+	return op
+}
+
+// query reads the state of a lock and records the result.
+func (c *testClient) query(name string, local bool) {
+	h, n := c.pickNode()
+	if n == nil {
+		return
+	}
+	r := &clientRead{host: h.name, local: local, query: lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: name},
+		sentAt: time.Now()}
+	how := locks.Linearizable
+	if local {
+		how = locks.Local
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	r.result, r.info, r.err = n.Query(ctx, r.query, how)
+	r.returnedAt = time.Now()
+	c.history.mu.Lock()
+	c.history.reads = append(c.history.reads, r)
+	c.history.mu.Unlock()
+}
+
+// run acquires, renews and releases locks until the given time.
+func (c *testClient) run(until time.Time) {
+	for time.Now().Before(until) {
+		c.runRandomOp()
+		time.Sleep(time.Duration(c.rng.IntN(300)) * time.Millisecond)
+	}
+}
+
+// campaign runs in an election until the client wins, gives up, or just stops (P13). Some clients half-close their
+// connection at about the time that the response arrives.
+func (c *testClient) campaign() {
+	ttl := time.Duration(1000+c.rng.IntN(2000)) * time.Millisecond
+	cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Elections, Name: "election", Lease: c.newLeaseID(), TTL: ttl,
+		Limit: 1, Wait: true, Value: c.name}
+	if c.rng.IntN(3) == 0 {
+		c.recordGrant(cmd, c.send(cmd, 0, time.Duration(1+c.rng.IntN(8))*time.Millisecond))
+		return
+	}
+	got := c.send(cmd, 0, 0)
+	for range c.rng.IntN(12) {
+		switch {
+		case got.err == nil && got.out.Code != lease.OK:
+			return
+		case got.err == nil && got.out.State == lease.Holding:
+			c.renewAndRelease(cmd, got)
+			return
+		case got.code() == OutcomeUnknown && got.op == lease.OpAcquire:
+			got = c.send(cmd, 0, 0)
+			continue
+		}
+		time.Sleep(ttl / 4)
+		got = c.send(lease.Command{Op: lease.OpRenew, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
+	}
+}
+
+func (c *testClient) runRandomOp() {
+	c.pollLeaders()
+	switch c.rng.IntN(8) {
+	case 0:
+		c.campaign()
+		return
+	case 1, 2:
+		c.runHold()
+		return
+	}
+	name, limit := fmt.Sprintf("hot-%d", c.rng.IntN(2)), uint32(1)
+	switch p := c.rng.IntN(10); {
+	case p < 3:
+		name = fmt.Sprintf("cold-%d", c.rng.IntN(20))
+	case p < 4:
+		name, limit = "semaphore", 3
+	case p < 5:
+		name, limit = "shared", uint32(c.rng.IntN(2)) // readers (no limit) and writers
+	}
+	ttl := time.Duration(1000+c.rng.IntN(2000)) * time.Millisecond
+	cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: c.newLeaseID(), TTL: ttl, Limit: limit}
+	var wait, cancelAfter time.Duration
+	if c.rng.IntN(4) > 0 {
+		wait = time.Duration(200+c.rng.IntN(6000)) * time.Millisecond
+		if c.rng.IntN(5) == 0 {
+			cancelAfter = time.Duration(1 + c.rng.IntN(int(wait)))
+		}
+	}
+	got := c.send(cmd, wait, cancelAfter)
+	for tries := 0; got.code() == OutcomeUnknown && !got.disconnected && tries < 4; tries++ {
+		got = c.send(cmd, wait, 0) // retry with the same lease, since it may have been applied
+	}
+	if got.err != nil || got.out.Code != lease.OK || got.out.State != lease.Holding {
+		return
+	}
+	if got.disconnected { // after a half-close, the client can still read its grant
+		c.recordGrant(cmd, got)
+		return
+	}
+	c.renewAndRelease(cmd, got)
+}
+
+// runHold holds a lock or campaigns for as long as a connection lasts. Either side may close the connection. If the
+// sidecar does, the client may resume through another one.
+func (c *testClient) runHold() {
+	name := fmt.Sprintf("hot-%d", c.rng.IntN(2))
+	cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: c.newLeaseID(), Owner: c.name, Limit: 1,
+		TTL: time.Duration(1000+c.rng.IntN(4000)) * time.Millisecond}
+	if c.rng.IntN(3) == 0 {
+		cmd.Space, cmd.Name = lease.Elections, "election"
+	}
+	var interval *history.Interval
+	for range 1 + c.rng.IntN(3) {
+		on, n := c.pickNode()
+		if n == nil {
+			return
+		}
+		cmd.Attempt = c.history.nextMarker.Add(1)
+		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+		h, _, err := n.Hold(ctx, cmd, time.Duration(c.rng.IntN(8000)-1000)*time.Millisecond)
+		cancel()
+		if err != nil || h == nil {
+			return
+		}
+		lost := c.trackHold(h, &interval, cmd, time.Duration(c.rng.IntN(5000))*time.Millisecond)
+		if lost || c.rng.IntN(2) == 0 {
+			if interval != nil {
+				c.history.mu.Lock()
+				interval.End = minTime(interval.End, time.Now())
+				c.history.mu.Unlock()
+			}
+			h.Close(locks.CloseOptions{Release: true, GrantDelivered: interval != nil, SupersedesEarlier: true})
+			c.recordRelease(cmd.Lease, on)
+			return
+		}
+		h.Close(locks.CloseOptions{GrantDelivered: interval != nil, SupersedesEarlier: true})
+	}
+}
+
+// trackHold records the interval during which a hold is reported as valid.
+func (c *testClient) trackHold(h locks.Hold, interval **history.Interval, cmd lease.Command, length time.Duration) (lost bool) {
+	for until := time.Now().Add(length); time.Now().Before(until); {
+		now := h.State()
+		safe := time.Now().Add(now.ValidFor)
+		c.history.mu.Lock()
+		switch {
+		case now.ClaimState == lease.Holding && *interval == nil:
+			*interval = newInterval(cmd, now.Token, time.Now(), safe)
+			c.history.intervals = append(c.history.intervals, *interval)
+			c.history.grantedHolds++
+		case now.ClaimState == lease.Holding && (*interval).Token != uint64(now.Token):
+			c.cluster.t.Errorf("a hold changed its token from %d to %d", (*interval).Token, now.Token)
+		case now.ClaimState == lease.Holding && safe.After((*interval).End):
+			(*interval).End = safe
+		}
+		if now.ClaimState == lease.Holding && safe.After(c.history.safeUntil[cmd.Lease]) {
+			c.history.safeUntil[cmd.Lease] = safe
+		}
+		c.history.mu.Unlock()
+		if now.Lost != "" {
+			return true
+		}
+		select {
+		case <-h.Changed():
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	return false
+}
+
+// renewAndRelease renews a grant for a while, and then either releases it or just stops.
+func (c *testClient) renewAndRelease(cmd lease.Command, got *clientOp) {
+	interval := newInterval(cmd, got.out.Token, got.returnedAt, got.returnedAt.Add(got.out.ValidFor))
+	c.history.mu.Lock()
+	c.history.intervals = append(c.history.intervals, interval)
+	c.history.mu.Unlock()
+	setValidUntil := func(until time.Time) {
+		c.history.mu.Lock()
+		defer c.history.mu.Unlock()
+		interval.End = until
+	}
+	for range c.rng.IntN(5) {
+		time.Sleep(cmd.TTL/5 + time.Duration(c.rng.Int64N(int64(cmd.TTL/4))))
+		if c.rng.IntN(3) == 0 {
+			c.query(cmd.Name, c.rng.IntN(2) == 0)
+		}
+		if time.Now().After(interval.End) {
+			return
+		}
+		r := c.send(lease.Command{Op: lease.OpRenew, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
+		switch {
+		case r.err == nil && r.out.Code == lease.OK:
+			setValidUntil(r.returnedAt.Add(r.out.ValidFor))
+		case r.err == nil:
+			setValidUntil(minTime(interval.End, r.returnedAt)) // lost
+			return
+		}
+	}
+	if c.rng.IntN(6) == 0 {
+		return // the client dies, and the lease expires
+	}
+	setValidUntil(minTime(interval.End, time.Now()))
+	for range 3 {
+		r := c.send(lease.Command{Op: lease.OpRelease, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
+		if r.err == nil {
+			return
+		}
+	}
+}
+
+func minTime(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+// historyChecker checks a client history against the log.
+type historyChecker struct {
+	t         *testing.T
+	history   *clientHistory
+	replay    *logReplay
+	handovers int
+	unknown   int
+	expiries  int
+	failed    int
+}
+
+// maxClockDrift returns the allowance for clock drift over d: twice what two clocks may differ by, plus rounding.
+func maxClockDrift(d time.Duration) time.Duration { return d/400 + time.Millisecond }
+
+func (h *clientHistory) check(t *testing.T, l *appliedLog) *historyChecker {
+	t.Helper()
+	states := map[uint64][]*clientRead{}
+	for _, r := range h.reads {
+		if r.err == nil {
+			states[r.result.Index] = append(states[r.result.Index], r)
+		}
+	}
+	replayed := l.replay(func(index uint64, s *lease.State) {
+		for _, r := range states[index] {
+			if want := s.QueryAt(r.query, r.result.Now); !reflect.DeepEqual(formatQueryResult(want), formatQueryResult(r.result)) {
+				t.Errorf("%s answered %+v at index %d, where %+v is right", r.host, r.result.Info, index, want.Info)
+			}
+		}
+		delete(states, index)
+	})
+	for index, rs := range states {
+		if index != 0 {
+			t.Errorf("%d answers from index %d, which nobody applied", len(rs), index)
+		}
+	}
+	v := &historyChecker{t: t, history: h, replay: replayed}
+	v.checkResponsesMatchLog()
+	v.checkFailedOpsHadNoEffect()
+	v.checkTokensIncrease()
+	v.checkNoEarlyExpiry()
+	v.checkMutualExclusion()
+	v.checkLeaderReports()
+	v.checkFIFO()
+	v.checkIdempotentAcquire()
+	v.checkReleaseIsFinal()
+	v.checkNoGrantAfterTimeout()
+	v.checkLinearizableReads()
+	return v
+}
+
+func formatQueryResult(a lease.QueryResult) string {
+	if a.Info == nil {
+		return fmt.Sprint(a.Code)
+	}
+	s := fmt.Sprint(a.Code, a.Info.Index, a.Info.Limit, a.Info.HolderCount, a.Info.QueueLength)
+	for _, h := range a.Info.Holders {
+		s += fmt.Sprint(" ", h.Owner, h.Token, h.ExpiresIn, h.LastRenewed)
+	}
+	for _, q := range a.Info.Queue {
+		s += fmt.Sprint(" ", q.Owner, q.Waiting)
+	}
+	return s
+}
+
+// checkResponsesMatchLog checks that every response matches the log at its index (P1, P9), and that no response
+// reports a grant whose lease could already have expired (P3).
+func (v *historyChecker) checkResponsesMatchLog() {
+	for _, c := range v.history.calls {
+		if c.err != nil {
+			v.failed++
+			continue
+		}
+		margin := max(5*time.Millisecond, c.out.TTL/500)
+		if c.out.Code == lease.OK && c.out.State == lease.Holding && c.out.ValidFor == 0 && c.out.Remaining > margin {
+			v.t.Errorf("%v of %s on %s at %s: told that it holds when its lease could have expired\n%s", c.op, c.lease, c.name,
+				c.host, v.describeLease(c.lease))
+		}
+		if err := v.replay.checkResponse(c); err != nil {
+			v.t.Errorf("%v of %s on %s at %s: %v", c.op, c.lease, c.name, c.host, err)
+		}
+	}
+}
+
+// checkFailedOpsHadNoEffect checks that a request whose error promises that nothing happened has no effect in the log
+// (P10).
+func (v *historyChecker) checkFailedOpsHadNoEffect() {
+	applied := map[string]lease.Result{}
+	released := map[lease.CommandID]lease.ID{}
+	for i, e := range v.replay.entries {
+		for k, res := range v.replay.results[i] {
+			c := &e.Commands[k]
+			if res.Code == lease.UnknownSession || res.Code == lease.StaleCommand || res.Code == lease.NotBootstrapped {
+				continue
+			}
+			switch c.Op {
+			case lease.OpAcquire:
+				applied[c.Owner] = res
+			case lease.OpRenew:
+				applied[c.Value] = res
+			case lease.OpRelease:
+				released[c.CommandID] = c.Lease
+			}
+		}
+	}
+	surplus := map[lease.ID]int{} // releases in the log, minus requests that may have caused them
+	for _, id := range released {
+		surplus[id]++
+	}
+	for _, c := range v.history.calls {
+		if c.op == lease.OpRelease && (c.err == nil || c.code() == OutcomeUnknown) {
+			surplus[c.lease]--
+		}
+	}
+	for _, c := range v.history.calls {
+		code := c.code()
+		if code == OutcomeUnknown {
+			v.unknown++
+		}
+		if c.err == nil || code == OutcomeUnknown {
+			continue
+		}
+		if c.op == lease.OpRelease && surplus[c.lease] > 0 {
+			v.t.Errorf("release of %s at %s was answered %v, but the log has it", c.lease, c.host, c.err)
+		}
+		if res, did := applied[c.marker]; did {
+			v.t.Errorf("%v of %s at %s was answered %v, but the log has it with %q, standing %d", c.op, c.lease, c.host, c.err,
+				res.Code, res.State)
+		}
+	}
+}
+
+// checkTokensIncrease checks that fencing tokens increase both in log order and in the order that clients observed
+// (P2).
+func (v *historyChecker) checkTokensIncrease() {
+	var last lease.Token
+	for _, e := range v.replay.events {
+		if e.Kind != lease.EventGranted {
+			continue
+		}
+		if e.Token <= last {
+			v.t.Errorf("index %d: token %d after %d", e.index, e.Token, last)
+		}
+		last = e.Token
+	}
+	var grants []history.Interval
+	for _, c := range v.history.calls {
+		if c.err == nil && c.out.Created && c.out.Token > 0 {
+			grants = append(grants, history.Interval{Name: c.name, Holder: string(c.lease), Token: uint64(c.out.Token),
+				Requested: c.sentAt, Start: c.returnedAt})
+		}
+	}
+	v.report(history.CheckTokenOrder(grants))
+}
+
+// checkNoEarlyExpiry checks that no lease expires less than one TTL after its last acknowledged renewal was sent
+// (P3).
+func (v *historyChecker) checkNoEarlyExpiry() {
+	acked := map[lease.ID][]*clientOp{}
+	for _, c := range v.history.calls {
+		if c.err == nil && c.out.Code == lease.OK && c.out.State == lease.Holding {
+			acked[c.lease] = append(acked[c.lease], c)
+		}
+	}
+	for _, e := range v.replay.events {
+		if e.Kind != lease.EventExpired {
+			continue
+		}
+		v.expiries++
+		if safe := v.history.safeUntil[e.Lease]; e.at.Before(safe) {
+			v.t.Errorf("%s expired %v before its hold's deadline\n%s", e.Lease, safe.Sub(e.at), v.describeLease(e.Lease))
+		}
+		for _, c := range acked[e.Lease] {
+			if c.out.Index > e.index {
+				v.t.Errorf("%s was renewed at index %d and had expired at %d", e.Lease, c.out.Index, e.index)
+			}
+			if safe := c.returnedAt.Add(c.out.ValidFor); c.out.ValidFor > 0 && e.at.Before(safe) {
+				v.t.Errorf("%s expired %v before the time it was told\n%s", e.Lease, safe.Sub(e.at), v.describeLease(e.Lease))
+			}
+			if !c.waits {
+				if safe := c.sentAt.Add(c.out.TTL - maxClockDrift(c.out.TTL)); e.at.Before(safe) {
+					v.t.Errorf("%s expired %v before its TTL after the last renewal was sent", e.Lease, safe.Sub(e.at))
+				}
+			}
+		}
+	}
+}
+
+// describeGrant calls describeLease for the lease that was granted the token.
+func (v *historyChecker) describeGrant(token lease.Token) string {
+	for _, e := range v.replay.events {
+		if e.Kind == lease.EventGranted && e.Token == token {
+			return v.describeLease(e.Lease)
+		}
+	}
+	return fmt.Sprintf("  token %d is not in the log\n", token)
+}
+
+// describeLease formats the client requests, log entries and events of one lease.
+func (v *historyChecker) describeLease(id lease.ID) string {
+	var s strings.Builder
+	for _, c := range v.history.calls {
+		if c.lease == id {
+			fmt.Fprintf(&s,
+				"  call %s-%s op %d at %s, waits %v: index %d code %q standing %d remaining %v valid for %v, error %v\n", formatTime(c.sentAt), formatTime(c.returnedAt),
+				c.op, c.host, c.waits, c.out.Index, c.out.Code, c.out.State, c.out.Remaining, c.out.ValidFor, c.err)
+		}
+	}
+	for _, i := range slices.Sorted(maps.Keys(v.replay.entries)) {
+		e := v.replay.entries[i]
+		for k, res := range v.replay.results[i] {
+			if c := e.Commands[k]; c.Lease == id || slices.ContainsFunc(c.Renewals,
+				func(r lease.Renewal) bool { return r.Lease == id }) {
+				fmt.Fprintf(&s,
+					"  log %d at %s, term %d now %v: op %d session %d seq %d attempt %d cancel %d: %q standing %d remaining %v\n", i, formatTime(v.replay.appliedAt[i]), e.Term,
+					time.Duration(e.Now), c.Op, c.Session, c.Seq, c.Attempt, c.CancelSeq, res.Code, res.State, res.Remaining)
+			}
+		}
+	}
+	for _, e := range v.replay.events {
+		if e.Lease == id {
+			fmt.Fprintf(&s, "  event %d at %s, now %v: %v\n", e.index, formatTime(e.at), time.Duration(e.At), e.Kind)
+		}
+	}
+	return s.String()
+}
+
+// checkMutualExclusion checks that the number of clients that rely on a resource at the same time never exceeds the
+// limit of any of them (P1, P3, P13).
+func (v *historyChecker) checkMutualExclusion() {
+	var intervals []history.Interval
+	for _, i := range v.history.intervals {
+		intervals = append(intervals, *i)
+	}
+	v.report(history.CheckHolderLimit(intervals))
+}
+
+// report fails the test for each violation and prints the requests and log entries of the grants involved.
+func (v *historyChecker) report(violations []history.Violation) {
+	for _, violation := range violations {
+		var details strings.Builder
+		for _, i := range violation.Intervals {
+			details.WriteString(v.describeGrant(lease.Token(i.Token)))
+		}
+		v.t.Errorf("%v\n%s", violation, &details)
+	}
+}
+
+// checkFIFO checks that waiters are granted in the order in which they were queued (P6).
+func (v *historyChecker) checkFIFO() {
+	queues := map[string][]lease.ID{}
+	for _, e := range v.replay.events {
+		queue := queues[e.Name]
+		switch e.Kind {
+		case lease.EventQueued:
+			queues[e.Name] = append(queue, e.Lease)
+		case lease.EventDequeued:
+			queues[e.Name] = slices.DeleteFunc(slices.Clone(queue), func(id lease.ID) bool { return id == e.Lease })
+		case lease.EventGranted:
+			switch i := slices.Index(queue, e.Lease); {
+			case i > 0:
+				v.t.Errorf("index %d: %s was granted %s before %s, who came first", e.index, e.Lease, e.Name, queue[0])
+			case i == 0:
+				v.handovers++
+				queues[e.Name] = slices.Clone(queue[1:])
+			case len(queue) > 0:
+				v.t.Errorf("index %d: %s passed the line at %s", e.index, e.Lease, e.Name)
+			}
+		}
+	}
+}
+
+// checkIdempotentAcquire checks that a client-chosen lease is granted at most once, however often the request is
+// retried (P9). A grant that was undone before it was delivered does not count. An explicit lease, which can hold
+// many resources, may be granted many times.
+func (v *historyChecker) checkIdempotentAcquire() {
+	granted, undone, forMany := map[lease.ID]lease.Token{}, map[lease.ID]bool{}, map[lease.ID]bool{}
+	for _, e := range v.replay.entries {
+		for _, c := range e.Commands {
+			forMany[c.Lease] = forMany[c.Lease] || c.Op == lease.OpCreateLease
+		}
+	}
+	for _, e := range v.replay.events {
+		switch e.Kind {
+		case lease.EventGranted:
+			if before, ok := granted[e.Lease]; ok && !undone[e.Lease] && !forMany[e.Lease] {
+				v.t.Errorf("%s was granted twice: tokens %d and %d\n%s", e.Lease, before, e.Token, v.replay.describeLease(e.Lease))
+			}
+			granted[e.Lease], undone[e.Lease] = e.Token, false
+		case lease.EventDisconnected:
+			undone[e.Lease] = slices.ContainsFunc(v.replay.entries[e.index].Commands, func(c lease.Command) bool {
+				return c.Lease == e.Lease && c.Op == lease.OpDisconnect && !c.GrantDelivered
+			})
+		}
+	}
+	for _, c := range v.history.calls {
+		if c.err == nil && c.out.Code == lease.OK && c.out.Token != 0 && granted[c.lease] != c.out.Token {
+			v.t.Errorf("%s was told token %d and has %d", c.lease, c.out.Token, granted[c.lease])
+		}
+	}
+}
+
+// checkReleaseIsFinal checks that a lease has no events after an acknowledged release, and that a claim is only ever
+// released by a command of its own lease (P5).
+func (v *historyChecker) checkReleaseIsFinal() {
+	done := map[lease.ID]uint64{}
+	for _, c := range v.history.calls {
+		if c.op == lease.OpRelease && c.err == nil && c.out.Code == lease.OK {
+			done[c.lease] = c.out.Index
+		}
+	}
+	for _, e := range v.replay.events {
+		if at, ok := done[e.Lease]; ok && e.index > at {
+			v.t.Errorf("%s was released at index %d, and then %v at %d", e.Lease, at, e.Kind, e.index)
+		}
+		if e.Kind != lease.EventReleased && e.Kind != lease.EventDisconnected {
+			continue
+		}
+		own := slices.ContainsFunc(v.replay.entries[e.index].Commands, func(c lease.Command) bool {
+			return c.Lease == e.Lease && (c.Op == lease.OpRelease || c.Op == lease.OpDisconnect)
+		})
+		if !own {
+			v.t.Errorf("index %d: %s lost %s by a command of another", e.index, e.Lease, e.Name)
+		}
+	}
+}
+
+// checkNoGrantAfterTimeout checks that a caller that received wait_timeout is not granted later (P8), even if an
+// earlier attempt was waiting on a sidecar that crashed.
+func (v *historyChecker) checkNoGrantAfterTimeout() {
+	out := map[lease.ID]uint64{}
+	for _, c := range v.history.calls {
+		if c.op == lease.OpAcquire && c.err == nil && c.out.Code == lease.WaitTimeout {
+			out[c.lease] = c.out.Index
+		}
+	}
+	for _, e := range v.replay.events {
+		if at, ok := out[e.Lease]; ok && at > 0 && e.index > at && e.Kind == lease.EventGranted {
+			v.t.Errorf("%s was told at index %d that its wait is over, and was granted at %d\n%s", e.Lease, at, e.index,
+				v.replay.describeLease(e.Lease))
+		}
+	}
+}
+
+// checkLinearizableReads checks that a linearizable read reflects everything acknowledged before it was sent, and
+// that local reads on one node never go backward (P11).
+func (v *historyChecker) checkLinearizableReads() {
+	lowest := func(r *clientRead) (index uint64) { // the lowest index that a linearizable read may return
+		for _, c := range v.history.calls {
+			if c.err == nil && c.returnedAt.Before(r.sentAt) {
+				index = max(index, c.out.Index)
+			}
+		}
+		for _, other := range v.history.reads {
+			if other.err == nil && !other.local && other.returnedAt.Before(r.sentAt) {
+				index = max(index, other.result.Index)
+			}
+		}
+		return index
+	}
+	for _, r := range v.history.reads {
+		switch {
+		case r.err != nil:
+		case r.local:
+			for _, other := range v.history.reads {
+				if other.err == nil && other.local && other.host == r.host && other.returnedAt.Before(r.sentAt) &&
+					other.result.Index > r.result.Index {
+					v.t.Errorf("%s's replica went back from index %d to %d", r.host, other.result.Index, r.result.Index)
+				}
+			}
+		default:
+			if low := lowest(r); r.result.Index < low {
+				v.t.Errorf("a default read at %s answered as of index %d, though %d had been acknowledged", r.host, r.result.Index,
+					low)
+			}
+		}
+	}
+}

@@ -1,0 +1,228 @@
+package raftnode
+
+import (
+	"archive/zip"
+	"flag"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+var update = flag.Bool("update", false, "write testdata/data/unreleased anew")
+
+const (
+	releasedDataDir   = "testdata/data" // contains one directory per release
+	unreleasedDataDir = releasedDataDir + "/unreleased"
+)
+
+// TestDataCompat_EarlierReleases_CanBeOpened opens data directories written by earlier builds and continues to use
+// their clusters. Each is stored as a zip file, with a text file that holds the last state that clients could see.
+//
+// The -update flag writes the directories for the next release. Released ones never change; see docs/releases.md.
+func TestDataCompat_EarlierReleases_CanBeOpened(t *testing.T) {
+	if *update {
+		t.Run("update", func(t *testing.T) {
+			for _, size := range []int{1, 3} {
+				for how, end := range map[string]func(*testHost){"stopped": (*testHost).stop, "killed": (*testHost).kill} {
+					file := fmt.Sprintf("%s/%d-%s", unreleasedDataDir, size, how)
+					t.Run(file, func(t *testing.T) { writeArchivedData(t, file, size, end) })
+				}
+			}
+		})
+	}
+	files, err := filepath.Glob(releasedDataDir + "/*/*.zip")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no data directories: %v", err)
+	}
+	for _, file := range files {
+		t.Run(file, func(t *testing.T) { checkArchivedData(t, strings.TrimSuffix(file, ".zip")) })
+	}
+}
+
+// checkArchivedData starts a cluster from archived data directories and checks its state.
+func checkArchivedData(t *testing.T, file string) {
+	want, err := os.ReadFile(file + ".txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := zip.OpenReader(file + ".zip")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { data.Close() })
+	nodes, err := fs.ReadDir(data, ".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	runCluster(t, len(nodes), func(tc *testCluster) {
+		if got := tc.dumpState(); got != string(want) {
+			t.Errorf("the group says\n%s\nand said before\n%s", got, want)
+		}
+		tc.exercisePopulatedState()
+	}, func(tc *testCluster) {
+		if err := os.CopyFS(tc.root, data); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+// writeArchivedData populates a cluster and archives its data directories.
+func writeArchivedData(t *testing.T, file string, size int, end func(*testHost)) {
+	runCluster(t, size, func(tc *testCluster) {
+		tc.populateState()
+		dump := tc.dumpState()
+		all := t.TempDir()
+		for _, h := range tc.hosts {
+			end(h)
+			if err := copyDir(h.dir, filepath.Join(all, h.name)); err != nil {
+				t.Fatal(err)
+			}
+			if list, err := filepath.Glob(filepath.Join(h.dir, "snapshots/*/state.bin")); err != nil || len(list) == 0 {
+				t.Errorf("%s has no snapshot: %v", h.name, err)
+			}
+		}
+		if err := os.MkdirAll(unreleasedDataDir, 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file+".txt", []byte(dump), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		out, err := os.Create(file + ".zip")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer out.Close()
+		data := zip.NewWriter(out)
+		if err := data.AddFS(os.DirFS(all)); err != nil {
+			t.Fatal(err)
+		}
+		if err := data.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
+}
+
+// mustDo sends a command that must succeed.
+func (tc *testCluster) mustDo(c lease.Command) {
+	tc.t.Helper()
+	if out := tc.mustSubmit(tc.hosts[0], c); out.Code != lease.OK {
+		tc.t.Fatalf("%+v: %+v", c, out)
+	}
+}
+
+// tokenOf returns the token of the only holder of a lock.
+func (tc *testCluster) tokenOf(lock string) lease.Token {
+	tc.t.Helper()
+	a := tc.mustQuery(tc.hosts[0], lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: lock})
+	if len(a.Info.Holders) != 1 {
+		tc.t.Fatalf("%s has %d holders", lock, len(a.Info.Holders))
+	}
+	return a.Info.Holders[0].Token
+}
+
+// populateState creates every kind of state, both in a snapshot and in the log that follows it.
+func (tc *testCluster) populateState() {
+	lock := func(name, who string, change func(*lease.Command)) {
+		tc.t.Helper()
+		c := lockCommand(name, who, time.Hour, 1)
+		change(&c)
+		tc.mustDo(c)
+	}
+	plain := func(*lease.Command) {}
+	release := func(name, who string) lease.Command {
+		return lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name, Lease: leaseIDFor(who)}
+	}
+	ofTeam := func(c *lease.Command) { c.Limit, c.KeyName, c.Quota = 2, "team", 2 }
+
+	lock("deploy", "web", func(c *lease.Command) {
+		c.Metadata, c.Write = []lease.Pair{{Key: "build", Value: "17"}}, &lease.Write{Data: "step 1", Flags: 7}
+	})
+	lock("pool", "one", ofTeam)
+	lock("nightly", "monday", func(c *lease.Command) { c.Round = &lease.RoundRequest{Name: "monday"} })
+	done := release("nightly", "monday")
+	done.ExitCode = new(uint8)
+	tc.mustDo(done)
+	tc.mustDo(lease.Command{Op: lease.OpCreateLease, Lease: leaseIDFor("batch"), Owner: "batch", TTL: time.Hour})
+	lock("table.a", "batch", plain)
+	for i := range 40 {
+		tc.mustDo(lease.Command{Op: lease.OpStore, Name: "config", Write: &lease.Write{Data: fmt.Sprint("version ", i)}})
+	}
+	tc.sleep(3 * time.Second) // a snapshot is written
+
+	lock("table.b", "batch", plain)
+	lock("pool", "two", ofTeam)
+	lock("nightly", "tuesday", func(c *lease.Command) { c.Round = &lease.RoundRequest{Name: "tuesday", MaxRuns: 3} })
+	lock("stuck", "lost", plain)
+	tc.mustDo(lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "stuck", Token: tc.tokenOf("stuck"),
+		Message: "hangs"})
+	lock("short", "gone", plain)
+	tc.mustDo(release("short", "gone"))
+	for _, who := range []string{"chief", "standby"} {
+		lock("leader", who, func(c *lease.Command) { c.Space, c.Wait, c.Value = lease.Elections, true, who+":80" })
+	}
+	lock("deploy", "next", func(c *lease.Command) { c.Wait = true })
+}
+
+// exercisePopulatedState continues from populateState as the cluster's clients would.
+func (tc *testCluster) exercisePopulatedState() {
+	h := tc.hosts[0]
+	old := tc.tokenOf("deploy")
+	tc.mustRenew(h, "deploy", "web")
+	tc.mustRelease(h, "deploy", "web")
+	if next := tc.mustAcquire(h, lockCommand("deploy", "next", time.Hour, 2)); next.Token <= old {
+		tc.t.Errorf("the token %d follows %d", next.Token, old)
+	}
+	wantRejection := func(want lease.Code, c lease.Command) {
+		tc.t.Helper()
+		if out := tc.mustSubmit(h, c); out.Code != want {
+			tc.t.Errorf("%+v: %+v, want %s", c, out, want)
+		}
+	}
+	late := &lease.Write{Data: "late"}
+	wantRejection(lease.StaleToken, lease.Command{Op: lease.OpStore, Name: "deploy", Token: old, Write: late})
+	c := lockCommand("other", "three", time.Hour, 1)
+	c.KeyName, c.Quota = "team", 2
+	wantRejection(lease.QuotaExceeded, c)
+	c = lockCommand("nightly", "again", time.Hour, 1)
+	c.Round = &lease.RoundRequest{Name: "monday"}
+	wantRejection(lease.RoundDone, c)
+	if a := tc.mustQuery(h, lease.Query{Kind: lease.QueryLease, Lease: leaseIDFor("gone")}); a.Lease.Reason != lease.Released {
+		tc.t.Errorf("a released lease: %+v", a)
+	}
+}
+
+// dumpState formats the client-visible state of every resource.
+func (tc *testCluster) dumpState() string {
+	var b strings.Builder
+	for _, space := range []lease.Space{lease.Locks, lease.Elections} {
+		all := tc.mustQuery(tc.hosts[0], lease.Query{Kind: lease.QueryList, Space: space, Limit: lease.MaxListLimit})
+		for _, name := range all.Infos {
+			a := tc.mustQuery(tc.hosts[0], lease.Query{Kind: lease.QueryHistory, Space: space, Name: name.Name, Values: true})
+			fmt.Fprintf(&b, "%v %s\n", space, name.Name)
+			for _, h := range a.Info.Holders {
+				fmt.Fprintf(&b, "  %s via %s has token %d, limit %d, value %q, metadata %v, ended %q\n", h.Owner, h.Via, h.Token,
+					h.Limit, h.Value, h.Metadata, h.EndReason)
+			}
+			for _, q := range a.Info.Queue {
+				fmt.Fprintf(&b, "  %s via %s waits, limit %d, value %q\n", q.Owner, q.Via, q.Limit, q.Value)
+			}
+			if r := a.Info.Round; r != nil {
+				fmt.Fprintf(&b, "  round %s: run %d of %d by %s is %v, exit code %d\n", r.Name, r.Run, r.MaxRuns, r.Owner,
+					r.State, r.ExitCode)
+			}
+			if v := a.Info.Value; v != nil {
+				fmt.Fprintf(&b, "  value %q, flags %d, version %d\n", v.Data, v.Flags, v.Version)
+			}
+			for _, e := range a.History[max(0, len(a.History)-3):] {
+				fmt.Fprintf(&b, "  %v: %s, token %d, reason %q\n", e.Kind, e.Owner, e.Token, e.Message)
+			}
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,165 @@
+package raftnode
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// wantRollbackError waits for the node to report a rollback as a fatal error, and checks that the error explains what
+// to do.
+func (h *testHost) wantRollbackError() {
+	h.cluster.t.Helper()
+	select {
+	case err := <-h.fatalErrs:
+		if !strings.Contains(strings.ToLower(err.Error()), "move") || !strings.Contains(err.Error(), "rolled back") {
+			h.cluster.t.Errorf("it does not say what to do: %v", err)
+		}
+	case <-time.After(20 * time.Second):
+		h.cluster.t.Errorf("it goes on: %+v", h.runningNode().Status())
+	}
+}
+
+// A backup from the time when the node was a single-node cluster lists no peers that could reject it, so it would
+// elect itself alongside the cluster that has grown since. Any peer that it contacts at startup, or that contacts it,
+// must report the rollback before it grants anything.
+func TestDiskRollback_SingleNodeBackup_IsDetectedByPeers(t *testing.T) {
+	for _, v := range []struct{ join, moved bool }{{false, false}, {true, false}, {true, true}} {
+		t.Run(fmt.Sprintf("join %v, moved %v", v.join, v.moved), func(t *testing.T) {
+			runCluster(t, 1, func(tc *testCluster) {
+				h := tc.hosts[0]
+				backup := tc.copyDisk(h, "backup")
+				for i := 2; i <= 3; i++ {
+					h := &testHost{cluster: tc, name: fmt.Sprint("n", i), clock: newSkewedClock(1),
+						dir: filepath.Join(tc.root, fmt.Sprint("n", i)), configure: func(c *Config) {
+							c.ClusterSize, c.Voters, c.JoinOnly = 3, 3, true
+						}}
+					tc.hosts = append(tc.hosts, h)
+					h.start()
+				}
+				tc.awaitRoles(20*time.Second, 3, 0, 0)
+				tc.sleep(time.Second)
+				h.stop()
+				tc.awaitNewLeader(h)
+				if v.moved {
+					h = &testHost{cluster: tc, name: "moved", clock: newSkewedClock(1)}
+					tc.hosts = append(tc.hosts, h)
+				}
+				h.dir, h.fatalErrs = backup, make(chan error, 1)
+				h.configure = func(c *Config) {
+					if c.ClusterSize, c.Voters = 1, 3; !v.join {
+						c.Join = nil
+					}
+				}
+				n := h.start()
+				granted := make(chan bool, 1)
+				go func() {
+					_, err := n.Do(timeoutCtx(20*time.Second), lockCommand("a", "one", time.Minute, 1))
+					granted <- err == nil
+				}()
+				h.wantRollbackError()
+				h.stop()
+				if <-granted {
+					t.Error("it granted a lock beside the others")
+				}
+			}, func(tc *testCluster) { tc.configure = func(c *Config) { c.Voters = 3 } })
+		})
+	}
+}
+
+// Rollback detection survives a restart of all nodes, because peers persist what they know about each other's
+// progress.
+func TestDiskRollback_WhileAllNodesDown_IsRejected(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.hostWithRole(Voter)
+		h.stop()
+		dir := tc.copyDisk(h, "backup")
+		h.start()
+		tc.awaitReady()
+		for i := range 50 {
+			tc.mustAcquire(h, lockCommand(fmt.Sprint("x", i), fmt.Sprint("first", i), time.Minute, 1))
+		}
+		tc.sleep(10 * time.Second)
+		for _, o := range tc.hosts {
+			o.crash() // the periodically persisted progress must suffice
+		}
+		h.dir, h.fatalErrs = dir, make(chan error, 1)
+		for _, o := range tc.hosts {
+			o.start()
+		}
+		h.wantRollbackError()
+	}, withThreeVoters(0))
+}
+
+// A virtual machine is reverted to a snapshot of its disk and memory. Going by its identity and boot count, the same
+// process continues, but its disk is missing an acknowledged grant. Together with a third node, which was partitioned
+// at the time, it would form a quorum.
+func TestDiskRollback_VMRevertedWithMemory_IsRejected(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		reverted := tc.hostWithRole(Voter)
+		reverted.stop()
+		tc.awaitReady()
+		backup := tc.copyDisk(reverted, "backup")
+		reverted.start()
+		tc.awaitReady()
+		instance, boot := reverted.runningNode().self.Instance, reverted.runningNode().dir.BootCount()
+		for i := range 3 {
+			tc.mustAcquire(tc.leader(), lockCommand(fmt.Sprint("before", i), fmt.Sprint("b", i), time.Hour, 1))
+		}
+		tc.sleep(2 * time.Second) // let all nodes learn its progress
+		leader := tc.leader()
+		var third *testHost
+		for _, o := range tc.hosts {
+			if o != leader && o != reverted {
+				third = o
+			}
+		}
+		tc.isolate(third)
+		tc.mustAcquire(leader, lockCommand("acked", "first", time.Hour, 1)) // stored only on the two connected nodes
+		tc.sleep(time.Second)
+		reverted.crash()
+		reverted.dir, reverted.fatalErrs = backup, make(chan error, 1)
+		reverted.configure = func(c *Config) { c.instance = instance }
+		leader.crash()
+		tc.net.HealAll()
+		if n := reverted.start(); n.dir.BootCount() != boot {
+			t.Fatalf("boot %d, then %d: this is another process", boot, n.dir.BootCount())
+		}
+		reverted.wantRollbackError()
+		if tc.leader() != nil {
+			t.Error("it has helped to elect a Raft leader that has not the acknowledged grant")
+		}
+		reverted.stop()
+		leader.start()
+	}, withThreeVoters(0))
+}
+
+// An old copy of the Raft leader's data directory starts in place of the leader. Together with a third node, which
+// was partitioned, it would form a quorum that is missing an acknowledged grant.
+func TestDiskRollback_CopyOfStoppedLeader_IsRejected(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		copied := tc.leader()
+		tc.mustAcquire(copied, lockCommand("a", "first", time.Hour, 1))
+		tc.sleep(time.Second)
+		backup := tc.copyDisk(copied, "backup")
+		tc.mustAcquire(copied, lockCommand("b", "second", time.Hour, 1))
+		tc.sleep(time.Second) // let the others learn the leader's progress
+		third := tc.follower()
+		tc.isolate(third)
+		tc.mustAcquire(copied, lockCommand("acknowledged", "third", time.Hour, 1))
+		for _, h := range tc.hosts {
+			if h != third {
+				h.crash()
+			}
+		}
+		tc.net.HealAll()
+		copied.dir, copied.fatalErrs = backup, make(chan error, 1)
+		copied.start()
+		copied.wantRollbackError()
+		if tc.leader() != nil {
+			t.Error("there is a Raft leader without the acknowledged grant")
+		}
+	})
+}

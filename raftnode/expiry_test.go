@@ -1,0 +1,298 @@
+package raftnode
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/simnet"
+)
+
+// expiredAt returns the time, on the test's clock, at which the first replica applied the expiry of a lease.
+func (tc *testCluster) expiredAt(id lease.ID) (time.Time, bool) {
+	for _, e := range tc.appliedLog.replay(nil).events {
+		if e.Kind == lease.EventExpired && e.Lease == id {
+			return e.at, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// measureLeaderlessTime measures the total time without a Raft leader until stop is closed.
+func (tc *testCluster) measureLeaderlessTime(stop <-chan struct{}) <-chan time.Duration {
+	total := make(chan time.Duration, 1)
+	go func() {
+		const every = 2 * time.Millisecond
+		var sum time.Duration
+		for {
+			select {
+			case <-stop:
+				total <- sum
+				return
+			case <-time.After(every):
+				if tc.leader() == nil {
+					sum += every
+				}
+			}
+		}
+	}()
+	return total
+}
+
+// A dead holder's lease expires within TTL + 1s, plus the leaderless time and one tick for each failover, even if the
+// leader changes every TTL/2 (P4). A failover does not restart the TTL.
+func TestExpiry_RepeatedFailovers_DoNotRestartTTL(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		const ttl = 4 * time.Second
+		rounds := 10
+		if *long {
+			rounds = 100
+		}
+		type dead struct {
+			id      lease.ID
+			sent    time.Time
+			without time.Duration
+			changes int
+		}
+		var all []dead
+		for i := range rounds {
+			who := fmt.Sprintf("holder%d", i)
+			d := dead{id: leaseIDFor(who), sent: time.Now()}
+			tc.mustAcquire(tc.hosts[i%3], lockCommand(who, who, ttl, 1))
+			stop := make(chan struct{})
+			without := tc.measureLeaderlessTime(stop)
+			for range 2 {
+				tc.sleep(ttl/2 - 500*time.Millisecond)
+				old := tc.leader()
+				if i%2 == 0 {
+					tc.transferLeadership()
+				} else {
+					tc.isolate(old)
+					tc.awaitNewLeader(old)
+					tc.net.HealAll()
+				}
+				d.changes++
+			}
+			tc.eventually(ttl, "the lease ends", func() bool { l := tc.leader(); return l != nil && l.runningNode().Counts().Leases == 0 })
+			close(stop)
+			d.without = <-without
+			all = append(all, d)
+			tc.awaitReady()
+		}
+		ends := map[lease.ID]time.Time{}
+		for _, e := range tc.appliedLog.replay(nil).events {
+			if e.Kind == lease.EventExpired {
+				ends[e.Lease] = e.at
+			}
+		}
+		for _, d := range all {
+			at, ok := ends[d.id]
+			if !ok {
+				t.Errorf("%s never expired", d.id)
+				continue
+			}
+			took, limit := at.Sub(d.sent), ttl+time.Second+d.without+time.Duration(d.changes)*maxTimeLostPerFailover
+			if took > limit || took < ttl {
+				t.Errorf("%s ended after %v, at most %v with %v without a leader", d.id, took, limit, d.without)
+			}
+		}
+	})
+}
+
+// With a stable leader, a lease expires at its TTL: never earlier, and only slightly later (P4).
+func TestExpiry_StableLeader_ExpiresAtTTL(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for i, rate := range []float64{1, 1.001, 0.999} {
+			tc.leader().clock.setRate(rate)
+			who := fmt.Sprintf("holder%d", i)
+			sent := time.Now()
+			tc.mustAcquire(tc.follower(), lockCommand(who, who, 5*time.Second, 1))
+			tc.sleep(6 * time.Second)
+			at, ok := tc.expiredAt(leaseIDFor(who))
+			took := at.Sub(sent)
+			if !ok || took < 5*time.Second-5*time.Millisecond-5*time.Millisecond || took > 5*time.Second+50*time.Millisecond {
+				t.Errorf("rate %v: it ended after %v", rate, took)
+			}
+		}
+	})
+}
+
+// Leases that are being renewed survive a leader stall of any length (P20).
+func TestExpiry_LeaderStalls_KeepsRenewedLeases(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		const ttl = 2 * time.Second
+		l := tc.leader()
+		stop := make(chan struct{})
+		var renewers sync.WaitGroup
+		for i := range 6 {
+			who := fmt.Sprintf("holder%d", i)
+			h := tc.hosts[i%3]
+			tc.mustAcquire(h, lockCommand(who, who, ttl, 1))
+			renewers.Go(func() {
+				for {
+					out, err := h.runningNode().Do(timeoutCtx(4*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: who,
+						Lease: leaseIDFor(who)})
+					if err == nil && out.Code != lease.OK {
+						t.Errorf("%s lost its lock: %v %v", who, out.Code, out.Reason)
+						return
+					}
+					if err != nil {
+						continue
+					}
+					select {
+					case <-stop:
+						return
+					case <-time.After(ttl / 3):
+					}
+				}
+			})
+		}
+		stalls := []time.Duration{300 * time.Millisecond, 1700 * time.Millisecond, 3 * time.Second, 30 * time.Second}
+		if *long {
+			stalls = append(stalls, 10*time.Minute)
+		}
+		for _, stall := range stalls {
+			tc.sleep(2 * time.Second)
+			if tc.leader() != l {
+				t.Fatal("the leader changed")
+			}
+			l.clock.freeze()
+			tc.sleep(stall)
+			l.clock.thaw()
+		}
+		tc.sleep(3 * time.Second)
+		close(stop)
+		renewers.Wait()
+	})
+}
+
+// A client of a partitioned sidecar relies on the last ValidFor, so that must never outlive the lease, even if the
+// sidecar's clock is slow and the leader's is fast.
+func TestValidFor_ClockSkew_NeverOutlivesLease(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		l.clock.setRate(1.001)
+		f.clock.setRate(0.999)
+		for i := range 3 {
+			tc.net.Delay(f.name, l.name, time.Duration(i)*20*time.Millisecond)
+			tc.net.Delay(l.name, f.name, time.Duration(i)*30*time.Millisecond)
+			who := fmt.Sprintf("holder%d", i)
+			out := tc.mustAcquire(f, lockCommand(who, who, 10*time.Second, 1))
+			told := time.Now().Add(time.Duration(float64(out.ValidFor) / 0.999))
+			tc.sleep(12 * time.Second)
+			at, ok := tc.expiredAt(leaseIDFor(who))
+			if !ok || !told.Before(at) {
+				t.Errorf("told to be good until %v, it ended at %v", told, at)
+			}
+			if out.ValidFor < 9*time.Second {
+				t.Errorf("a lease of 10 s is good for only %v", out.ValidFor)
+			}
+		}
+	})
+}
+
+// A leader that is deposed and reelected must not stamp entries with the time base of its old term. Raft itself would
+// accept such an entry.
+func TestApply_EntryStampedInOtherTerm_IsIgnored(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l := tc.leader()
+		old := l.runningNode().replica.Leading()
+		for tc.leader() == l {
+			tc.transferLeadership()
+		}
+		for tc.leader() != l {
+			tc.transferLeadership()
+		}
+		tc.awaitReady()
+		if l.runningNode().replica.Leading() == old {
+			t.Fatal("the same leadership")
+		}
+		tc.mustAcquire(l, lockCommand("l", "holder", 3*time.Second, 1))
+		release := lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "l", Lease: leaseIDFor("holder")}
+		release.CommandID = lease.CommandID{Session: 1, Seq: 1000}
+		entry := lease.Entry{Term: old.Term, Now: lease.Time(time.Hour), Commands: []lease.Command{release}}
+		future := l.runningNode().replica.Instance().Raft.Apply(lease.AppendEntry(nil, &entry), time.Second)
+		if err := future.Error(); err != nil {
+			t.Fatal(err)
+		}
+		if results, _ := future.Response().([]lease.Result); results != nil {
+			t.Errorf("an entry of another term was answered %+v", results)
+		}
+		if info := tc.lockInfo("l"); info.HolderCount != 1 || info.Holders[0].ExpiresIn < 2*time.Second {
+			t.Errorf("an entry of another term had an effect: %+v", info.Holders)
+		}
+		if told := tc.appliedLog.replay(nil); told.ignored != 1 {
+			t.Errorf("%d entries were ignored", told.ignored)
+		}
+	})
+}
+
+// Replaying the log with different wall clock values produces the same results (P20).
+func TestApply_WallClockJumps_DoNotAffectResults(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		for i := range 5 {
+			who := fmt.Sprintf("holder%d", i)
+			tc.mustAcquire(tc.hosts[i%3], lockCommand("l", who, 2*time.Second, 1))
+			tc.sleep(2500 * time.Millisecond)
+		}
+		right, wrong := lease.New(), lease.New()
+		tc.appliedLog.mu.Lock()
+		defer tc.appliedLog.mu.Unlock()
+		last := uint64(0)
+		for i := range tc.appliedLog.entries {
+			last = max(last, i)
+		}
+		for i := range last + 1 {
+			p := tc.appliedLog.entries[i]
+			if p == nil {
+				continue
+			}
+			e, err := lease.DecodeEntry(p.data)
+			if err != nil {
+				t.Fatal(err)
+			}
+			jumped := e
+			jumped.Wall += int64(i%5) * int64(time.Hour/time.Microsecond) * int64(1-2*(i%2))
+			a, _ := right.Apply(i, p.term, e)
+			b, _ := wrong.Apply(i, p.term, jumped)
+			for k := range a {
+				if a[k].Code != b[k].Code || a[k].Token != b[k].Token || a[k].Remaining != b[k].Remaining {
+					t.Errorf("index %d: %+v with other wall clocks, %+v", i, b[k], a[k])
+				}
+			}
+			if right.Now() != wrong.Now() || right.Counts() != wrong.Counts() {
+				t.Errorf("index %d: another state with other wall clocks", i)
+			}
+		}
+	})
+}
+
+// Cluster time stops while the Raft leader's disk is stalled, but reads continue.
+func TestQuery_LeaderDiskStalls_DoesNotOverstateValidity(t *testing.T) {
+	slow := map[string]*atomic.Bool{}
+	runCluster(t, 3, func(tc *testCluster) {
+		l := tc.leader()
+		tc.mustAcquire(l, lockCommand("a", "a", 5*time.Second, 1))
+		slow[l.name].Store(true)
+		var latest time.Time
+		for start := time.Now(); time.Since(start) < 8*time.Second; tc.sleep(10 * time.Millisecond) {
+			sent := time.Now()
+			if info := tc.lockInfo("a"); len(info.Holders) > 0 {
+				if end := sent.Add(info.Holders[0].ExpiresIn); end.After(latest) {
+					latest = end
+				}
+			}
+		}
+		if end, ok := tc.expiredAt(leaseIDFor("a")); !ok || end.Before(latest) {
+			t.Errorf("the lease ended %s before a read said that it would", latest.Sub(end))
+		}
+	}, func(tc *testCluster) {
+		tc.configureDeps = func(d *Deps) {
+			next := &atomic.Bool{}
+			slow[d.Network.(*simnet.Host).Name()], d.Recorder = next, stallRecorder{stallNext: next}
+		}
+	})
+}

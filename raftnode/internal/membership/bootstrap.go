@@ -1,0 +1,146 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/bootstrap"
+	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/internal/probe"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+// immediateStablePeriod replaces the usual wait for further nodes to appear when Config.BootstrapImmediately is set.
+const immediateStablePeriod = time.Millisecond
+
+// newBootstrapper returns the component that bootstraps a new cluster or finds an existing one.
+func newBootstrapper(c *Config, p bootstrap.Prober) (*bootstrap.Bootstrapper, error) {
+	cfg := bootstrap.Config{ID: c.Self.ID, Name: c.Self.Name, Address: c.Self.Address(), KnownAddrs: c.Peers.Addresses(),
+		ClusterSize: c.ClusterSize, Voters: c.Self.Meta.Voters, Level: c.Self.Meta.FeatureLevel,
+		JoinOnly: c.JoinOnly, Find: c.Finder.Find, ProbeTimeout: c.Port.WithRTT(bootstrap.DefaultProbeTimeout),
+		StabilityWindow: 2 * c.Port.WithRTT(fastSearchInterval), Logger: c.Log}
+	if c.BootstrapImmediately {
+		cfg.StabilityWindow = immediateStablePeriod
+	}
+	return bootstrap.New(cfg, bootstrapStore{c}, p)
+}
+
+// bootstrapStore persists the decisions of the bootstrap protocol in the data directory.
+type bootstrapStore struct{ *Config }
+
+var _ bootstrap.Store = bootstrapStore{}
+
+func (s bootstrapStore) Load() (*bootstrap.Promise, string, error) {
+	m := s.Dir.Membership()
+	return m.Promise, m.ClusterID, nil
+}
+
+func (s bootstrapStore) SavePromise(p bootstrap.Promise, members map[string]bootstrap.Label) error {
+	s.learnAddresses(members)
+	s.Peers.Save(s.Dir, s.Log) // the bootstrap vote only has the members' IDs
+	return s.Dir.SetPromise(p)
+}
+
+// SaveJoined writes the initial Raft configuration, which is identical on all initial voters. Node IDs serve as Raft
+// addresses, so a node can change its address without a membership change.
+//
+// raft.BootstrapCluster cannot be retried after a crash between its two writes. This method can, because no node
+// votes before it starts serving Raft.
+func (s bootstrapStore) SaveJoined(p bootstrap.Promise) error {
+	logs, stable, _ := s.Dir.RaftStores()
+	last, err := logs.LastIndex()
+	if err != nil {
+		return fmt.Errorf("look into the log: %w", err)
+	}
+	first := initialConfiguration(p)
+	if last == 0 && replica.Contains(first, raft.ServerID(s.Self.ID)) {
+		// A node that previously belonged to a cluster but has no log keeps its higher term.
+		if term, err := stable.GetUint64([]byte(raftTermKey)); err != nil || term == 0 {
+			if err := errors.Join(err, stable.SetUint64([]byte(raftTermKey), 1)); err != nil {
+				return fmt.Errorf("write raft's first term: %w", err)
+			}
+		}
+		entry := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(first)}
+		if err := logs.StoreLog(entry); err != nil {
+			return fmt.Errorf("write raft's first configuration: %w", err)
+		}
+	}
+	if err := s.Dir.SetJoined(p.ClusterID()); err != nil {
+		return err
+	}
+	s.Self.BootstrappedAt.Store(new(time.Now()))
+	return nil
+}
+
+func (s bootstrapStore) Unbind() error { return s.Dir.ClearMembership() }
+
+// raftTermKey is the key under which raft stores its term (keyCurrentTerm in its raft.go).
+const raftTermKey = "CurrentTerm"
+
+// initialConfiguration returns the first Raft configuration, which consists of the initial voters. The other nodes
+// start as proxies, and the leader later adds some of them as non-voters.
+func initialConfiguration(p bootstrap.Promise) (first raft.Configuration) {
+	for _, id := range p.Nodes[:p.Voters] {
+		first.Servers = append(first.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id),
+			Suffrage: raft.Voter})
+	}
+	return first
+}
+
+var _ bootstrap.Prober = (*discovery)(nil)
+
+func (d *discovery) Probe(ctx context.Context, addr string, status bootstrap.Status) (bootstrap.Status, error) {
+	a := d.probeAddr(ctx, addr, status)
+	if helloErr, ok := errors.AsType[*peer.HelloError](a.Err); ok && helloErr.Code == peer.CodeClusterName {
+		return a.Report.Status, fmt.Errorf("%w, %q", bootstrap.ErrClusterNameMismatch, helloErr.Peer.ClusterName)
+	}
+	return a.Report.Status, a.Err
+}
+
+func (d *discovery) probeAddr(ctx context.Context, addr string, status bootstrap.Status) probe.Result {
+	a := probe.Send(ctx, d.Port, addr, status)
+	d.stopIfRolledBack(a.Err)
+	return a
+}
+
+// probeAll probes all addresses except this node's own, up to maxConcurrentProbes at a time. It delivers the
+// responses as they arrive and closes the channel once every probe has finished or been canceled by ctx.
+func (d *discovery) probeAll(ctx context.Context, addresses []string) <-chan probe.Result {
+	status := d.bootstrapper.Status()
+	slices.Sort(addresses)
+	addresses = slices.DeleteFunc(slices.Compact(addresses), func(a string) bool { return a == "" || a == status.Address })
+	responses := make(chan probe.Result, len(addresses))
+	sem := make(chan struct{}, maxConcurrentProbes)
+	var wg sync.WaitGroup
+	for _, addr := range addresses {
+		wg.Go(func() {
+			sem <- struct{}{}
+			defer func() { <-sem }()
+			responses <- d.probeAddr(ctx, addr, status)
+		})
+	}
+	go func() {
+		wg.Wait()
+		close(responses)
+	}()
+	return responses
+}
+
+// probeKnown probes the --join addresses and the members' addresses.
+func (d *discovery) probeKnown(ctx context.Context) <-chan probe.Result {
+	addresses, _ := d.lookupJoinAddrs(ctx)
+	return d.probeAll(ctx, append(addresses, d.Peers.MemberAddresses()...))
+}
+
+// lookupJoinAddrs resolves --join. An unresponsive DNS server must not delay a search, so after lookupTimeout it
+// returns the result of the previous lookup.
+func (d *discovery) lookupJoinAddrs(ctx context.Context) ([]string, []error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	return d.Finder.Find(ctx)
+}

@@ -1,0 +1,124 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// queueFixture wraps a Queue and labels its commands so that batches can be compared by name.
+type queueFixture struct {
+	*testing.T
+	*Queue
+	names map[*Proposal]string
+}
+
+func newQueueFixture(t *testing.T) *queueFixture {
+	return &queueFixture{T: t, Queue: NewQueue(), names: map[*Proposal]string{}}
+}
+
+func (r *queueFixture) push(name string, c lease.Command) {
+	r.Helper()
+	p := &Proposal{Command: lease.Append(nil, &c), Done: func(lease.Result, error) {}}
+	r.names[p] = name
+	if err := r.Push(p, QueueOptionsFor(&c)); err != nil {
+		r.Fatalf("%s: %v", name, err)
+	}
+}
+
+func (r *queueFixture) pushWrite(name, lock string, size int) {
+	r.Helper()
+	r.push(name, lease.Command{Op: lease.OpStore, Name: lock, Write: &lease.Write{Data: strings.Repeat("x", size)}})
+}
+
+func (r *queueFixture) pushAcquire(name, lock string) {
+	r.Helper()
+	r.push(name, lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: lock})
+}
+
+func (r *queueFixture) wantBatches(want ...string) {
+	r.Helper()
+	for i, names := range want {
+		var got []string
+		for _, p := range r.Take() {
+			got = append(got, r.names[p])
+		}
+		if !slices.Equal(got, strings.Fields(names)) {
+			r.Errorf("batch %d has %v, want %s", i+1, got, names)
+		}
+	}
+}
+
+// Under a continuous stream of large writes, three out of four log entries with lock operations carry no large value,
+// and no entry carries more than one.
+func TestTake_LargeWritesQueued_AcquiresOvertake(t *testing.T) {
+	r := newQueueFixture(t)
+	for _, name := range []string{"v1", "v2", "v3", "v4"} {
+		r.pushWrite(name, name, lease.MaxLockValueBytes)
+	}
+	for _, want := range []string{"l", "l", "l", "l v1", "l", "l", "l", "l v2"} {
+		r.pushAcquire("l", "l")
+		r.wantBatches(want)
+	}
+	r.wantBatches("v3", "v4", "")
+}
+
+func TestTake_SmallWrites_ShareBatchWithAcquires(t *testing.T) {
+	r := newQueueFixture(t)
+	r.pushWrite("v1", "a", largeValueBytes)
+	r.pushAcquire("l", "l")
+	r.pushWrite("v2", "b", 0)
+	r.wantBatches("v1 l v2", "")
+}
+
+// A client may write a value and release the lock without waiting in between. The write must not be lost.
+func TestTake_CommandsForSameLock_StayFIFO(t *testing.T) {
+	large := lease.MaxLockValueBytes
+	end := func(op lease.Op) lease.Command { return lease.Command{Op: op, Space: lease.Locks, Name: "a"} }
+	for name, c := range map[string]lease.Command{"release": end(lease.OpRelease), "force": end(lease.OpForceRelease),
+		"disconnect": end(lease.OpDisconnect), "delete": {Op: lease.OpStore, Name: "a"}} {
+		r := newQueueFixture(t)
+		r.pushWrite("v1", "a", large)
+		r.push(name, c)
+		r.pushWrite("v2", "a", 1)
+		r.pushAcquire("l", "a")
+		r.push("renew", lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "a"})
+		r.push("other", lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "b"})
+		r.wantBatches("l renew other", "v1 "+name+" v2", "")
+	}
+}
+
+// A lease can be revoked while writes to other locks are queued. Neither the revocation nor the release of another
+// lock waits for them.
+func TestTake_RevokeAndRelease_OvertakeWritesToOtherLocks(t *testing.T) {
+	r := newQueueFixture(t)
+	for range 100 {
+		r.pushWrite("v", "a", lease.MaxLockValueBytes)
+	}
+	r.push("revoke", lease.Command{Op: lease.OpRevokeLease})
+	r.push("release", lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "b"})
+	r.wantBatches("revoke release")
+}
+
+func TestPush_BulkQueueFull_AcceptsOtherCommands(t *testing.T) {
+	q := NewQueue()
+	value := QueueOptions{Large: true, Lock: "a"}
+	for range maxBulkQueueBytes / (32 << 10) {
+		if err := q.Push(newTestProposal(32<<10), value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := q.Push(newTestProposal(1), value); !errors.Is(err, ErrQueueFull) {
+		t.Errorf("beyond the limit: %v", err)
+	}
+	if err := q.Push(newTestProposal(1), QueueOptions{Lock: "a"}); err != nil {
+		t.Errorf("a release: %v", err)
+	}
+	q.Take()
+	if err := q.Push(newTestProposal(1), value); err != nil {
+		t.Errorf("after a batch was taken: %v", err)
+	}
+}

@@ -1,0 +1,59 @@
+package replica
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// ConfigChange is a single-server change to the Raft configuration.
+type ConfigChange struct {
+	Kind string // promoted, demoted, added or removed
+	ID   raft.ServerID
+}
+
+// ApplyTo returns the servers that result from the change. It does not modify before.
+func (c ConfigChange) ApplyTo(before []raft.Server) []raft.Server {
+	after := slices.DeleteFunc(slices.Clone(before), func(s raft.Server) bool { return s.ID == c.ID })
+	switch c.Kind {
+	case "promoted":
+		return append(after, raft.Server{ID: c.ID, Suffrage: raft.Voter})
+	case "demoted", "added":
+		return append(after, raft.Server{ID: c.ID, Suffrage: raft.Nonvoter})
+	}
+	return after
+}
+
+// configChangeStartTimeout limits how long raft may take to start a configuration change. If it expires, the change
+// is not made.
+const configChangeStartTimeout = 50 * time.Millisecond
+
+// ChangeConfig applies c to the configuration at index and waits until the change is committed. If that configuration
+// is no longer the latest, ChangeConfig changes nothing and returns an error.
+func (l *LeaderTerm) ChangeConfig(ctx context.Context, c ConfigChange, index uint64) error {
+	address := raft.ServerAddress(c.ID)
+	var future raft.IndexFuture
+	switch c.Kind {
+	case "promoted":
+		future = l.raft.AddVoter(c.ID, address, index, configChangeStartTimeout)
+	case "demoted":
+		future = l.raft.DemoteVoter(c.ID, index, configChangeStartTimeout)
+	case "added":
+		future = l.raft.AddNonvoter(c.ID, address, index, configChangeStartTimeout)
+	default:
+		future = l.raft.RemoveServer(c.ID, index, configChangeStartTimeout)
+	}
+	err := awaitFuture(ctx, failOnShutdown(future, l.closed))
+	if err == nil {
+		l.applied.Notify()
+	}
+	return err
+}
+
+// VerifyQuorum reports whether a quorum of the voters in servers acknowledges, within timeout, a request sent after
+// the call. The servers need not be the current configuration.
+func (l *LeaderTerm) VerifyQuorum(servers []raft.Server, timeout time.Duration) bool {
+	return l.verifier.awaitQuorum(func() []raft.Server { return servers }, timeout) == nil
+}

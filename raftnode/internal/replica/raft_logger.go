@@ -1,0 +1,57 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+)
+
+// raftLogger forwards hashicorp/raft's log messages to slog, one level lower. raft treats an unreachable peer as an
+// error, but for this node it is not one.
+type raftLogger struct {
+	logger *slog.Logger
+	// lastLogged maps each message to the time at which it was last logged. It is used for rate limiting, because
+	// raft repeats a message on every heartbeat to an unreachable peer.
+	lastLogged sync.Map
+}
+
+const logRepeatInterval = 10 * time.Second
+
+func newRaftLogger(to *slog.Logger) hclog.Logger {
+	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off})
+	l.RegisterSink(&raftLogger{logger: to.With("from", "raft")})
+	return l
+}
+
+var raftLevels = map[hclog.Level]slog.Level{hclog.Info: slog.LevelDebug, hclog.Warn: slog.LevelInfo,
+	hclog.Error: slog.LevelWarn}
+
+// unreachablePeerMessages is the set of raft errors that report an unreachable peer. The leader logs that condition
+// itself, with the peer's name.
+var unreachablePeerMessages = map[string]bool{"failed to heartbeat to": true, "failed to appendEntries to": true,
+	"failed to make requestVote RPC": true}
+
+func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any) {
+	to, ok := raftLevels[level]
+	switch {
+	case slices.Contains(args, any(raft.ErrTransportShutdown)): // this node is shutting down
+		to = slog.LevelDebug
+	case unreachablePeerMessages[msg]:
+		to = slog.LevelInfo
+	}
+	if !ok {
+		return
+	}
+	if now := time.Now(); to > slog.LevelDebug {
+		if at, logged := l.lastLogged.Load(msg); logged && now.Sub(at.(time.Time)) < logRepeatInterval {
+			return
+		}
+		l.lastLogged.Store(msg, now)
+	}
+	l.logger.Log(context.Background(), to, msg, args...)
+}

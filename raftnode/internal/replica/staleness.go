@@ -1,0 +1,134 @@
+package replica
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// stalenessTracker records the last time at which this replica had applied everything that the leader had. All times
+// are readings of the boot clock, which includes time spent suspended.
+type stalenessTracker struct {
+	mu            sync.Mutex
+	known         bool // whether caughtUpAt is valid, that is, the replica has caught up since raft started
+	caughtUpAt    time.Duration
+	targetAt      time.Duration // time at which the leader's latest report was valid
+	targetIndex   uint64        // the leader's applied index in that report
+	firstTargetAt time.Duration // targetAt of the first report
+}
+
+// recordApplied records this replica's applied index and returns the last time at which it was caught up. known is
+// false if it has never been.
+func (f *stalenessTracker) recordApplied(applied uint64) (at time.Duration, known bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.targetAt != 0 && applied >= f.targetIndex {
+		f.advanceLocked(f.targetAt)
+	}
+	return f.caughtUpAt, f.known
+}
+
+// recordLeadership records that this node was the leader, and therefore caught up, until the given time.
+func (f *stalenessTracker) recordLeadership(until time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.advanceLocked(until)
+}
+
+// advanceLocked sets caughtUpAt unless a later time is already known. f.mu must be held.
+func (f *stalenessTracker) advanceLocked(at time.Duration) {
+	if !f.known || at > f.caughtUpAt {
+		f.known, f.caughtUpAt = true, at
+	}
+}
+
+// setTarget records the applied index that the leader reported for the given time.
+func (f *stalenessTracker) setTarget(at time.Duration, leaderApplied uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.targetAt == 0 {
+		f.firstTargetAt = at
+	}
+	if f.targetAt == 0 || at > f.targetAt {
+		f.targetAt, f.targetIndex = at, leaderApplied
+	}
+}
+
+// target returns the applied index from the leader's latest report and the time of its first report. ok is false if
+// no leader has reported yet.
+func (f *stalenessTracker) target() (applied uint64, since time.Duration, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.targetIndex, f.firstTargetAt, f.targetAt != 0
+}
+
+// fromBootTime converts a boot clock reading to a time.Time.
+func (r *Replica) fromBootTime(boot time.Duration) time.Time {
+	return time.Now().Add(boot - r.cfg.Clock.Boot())
+}
+
+// LastCaughtUp returns the last time at which this replica had applied all committed entries. It returns the zero
+// time on a proxy, or if the replica has not caught up since raft started.
+func (r *Replica) LastCaughtUp() time.Time {
+	if r.Leading() != nil {
+		return r.LastQuorumContact()
+	}
+	m := r.Instance() // read before the applied index, which a restart of raft resets
+	if m == nil {
+		return time.Time{}
+	}
+	at, known := m.staleness.recordApplied(r.Applied())
+	if !known {
+		return time.Time{}
+	}
+	return r.fromBootTime(at)
+}
+
+// RecordLeaderProgress records that at the given boot clock time, the leader was still leading and had applied the
+// log up to the given index.
+func (r *Replica) RecordLeaderProgress(at time.Duration, applied uint64) {
+	if m := r.Instance(); m != nil {
+		m.staleness.recordApplied(r.Applied())
+		m.staleness.setTarget(at, applied)
+		m.staleness.recordApplied(r.Applied())
+	}
+}
+
+// LastQuorumContact returns the last time at which a quorum of voters is known to have followed this leader, or the
+// zero time if there is none.
+func (r *Replica) LastQuorumContact() time.Time {
+	if at, known := r.lastQuorumContact(); known {
+		return r.fromBootTime(at)
+	}
+	return time.Time{}
+}
+
+// lastQuorumContact is like LastQuorumContact but returns a boot clock reading.
+func (r *Replica) lastQuorumContact() (at time.Duration, known bool) {
+	m := r.Instance()
+	if m == nil {
+		return 0, false
+	}
+	var contacts []time.Duration
+	voters := 0
+	c, _ := m.Configuration()
+	for _, s := range c.Servers {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if s.ID == r.cfg.ID {
+			contacts = append(contacts, r.cfg.Clock.Boot())
+		} else if at, ok := r.lastAck.Load(s.ID); ok {
+			contacts = append(contacts, at.(time.Duration))
+		}
+	}
+	quorum := voters/2 + 1
+	if len(contacts) < quorum {
+		return 0, false
+	}
+	slices.Sort(contacts)
+	return contacts[len(contacts)-quorum], true
+}

@@ -1,0 +1,106 @@
+package replica
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// fakeHeartbeatSender is the leader of a cluster with the voters self, b and c, and one non-voter. The test supplies
+// the peers' acknowledgments.
+type fakeHeartbeatSender struct {
+	sent atomic.Uint64
+	down chan struct{}
+}
+
+func (f *fakeHeartbeatSender) servers() []raft.Server {
+	return []raft.Server{{ID: "self"}, {ID: "b"}, {ID: "c"}, {ID: "spare", Suffrage: raft.Nonvoter}}
+}
+func (f *fakeHeartbeatSender) LastSent() uint64         { return f.sent.Load() }
+func (f *fakeHeartbeatSender) leadsIn(term uint64) bool { return term == 7 }
+func (f *fakeHeartbeatSender) sendHeartbeats()          { f.sent.Add(1) }
+func (f *fakeHeartbeatSender) Down() <-chan struct{}    { return f.down }
+
+func TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fakeHeartbeatSender{down: make(chan struct{})}
+		f.sent.Store(100)
+		c := newLeaderVerifier(f, "self", 7, verifyTimeout)
+		startVerify := func() chan error {
+			done := make(chan error, 1)
+			go func() { done <- c.verify(context.Background()) }()
+			synctest.Wait()
+			return done
+		}
+		wantPending := func(done chan error, why string) {
+			t.Helper()
+			synctest.Wait()
+			select {
+			case err := <-done:
+				t.Fatalf("%s confirmed the leader (%v)", why, err)
+			default:
+			}
+		}
+		first := startVerify()
+		c.recordAck("b", 7, 100)
+		wantPending(first, "an answer to a request sent before the question")
+		c.recordAck("spare", 7, 1000)
+		wantPending(first, "a nonvoter's answer")
+		c.recordAck("stranger", 7, 1000)
+		wantPending(first, "an answer of no member")
+		c.recordAck("self", 7, 1000)
+		wantPending(first, "the leader's own answer, counted twice")
+		c.recordAck("b", 6, 1000)
+		wantPending(first, "an answer of another term")
+
+		second := startVerify()
+		c.recordAck("b", 7, f.sent.Load())
+		if err := <-first; err != nil {
+			t.Errorf("a voter's answer to a later request: %v", err)
+		}
+		wantPending(second, "an answer to a request sent before this question, though after another")
+		c.recordAck("c", 7, f.sent.Load()+1)
+		if err := <-second; err != nil {
+			t.Errorf("the second question: %v", err)
+		}
+	})
+}
+
+func TestHasQuorumAcks_CountsOnlyVoters(t *testing.T) {
+	servers := []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}, {ID: "x", Suffrage: raft.Nonvoter},
+		{ID: "y", Suffrage: raft.Nonvoter},
+		{ID: "z", Suffrage: raft.Nonvoter}}
+	for _, c := range []struct {
+		self raft.ServerID
+		acks map[raft.ServerID]uint64
+		want bool
+	}{
+		{"a", nil, false},
+		{"a", map[raft.ServerID]uint64{"x": 9, "y": 9, "z": 9}, false},
+		{"a", map[raft.ServerID]uint64{"b": 7}, false},
+		{"a", map[raft.ServerID]uint64{"b": 8}, true},
+		{"x", map[raft.ServerID]uint64{"b": 8, "y": 8}, false},
+		{"x", map[raft.ServerID]uint64{"b": 8, "c": 8}, true},
+	} {
+		if got := hasQuorumAcks(servers, c.self, c.acks, 7); got != c.want {
+			t.Errorf("self %s, answers %v: %v, want %v", c.self, c.acks, got, c.want)
+		}
+	}
+}
+
+func TestAwaitAcks_RaftShutDown_Returns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &fakeHeartbeatSender{down: make(chan struct{})}
+		c := newLeaderVerifier(m, "a", 7, verifyTimeout)
+		start := time.Now()
+		time.AfterFunc(time.Millisecond, func() { close(m.down) })
+		c.awaitAcks(func() bool { return false }, time.After(verifyRetryInterval), time.After(verifyTimeout))
+		if took := time.Since(start); took != time.Millisecond {
+			t.Errorf("it ended after %v", took)
+		}
+	})
+}

@@ -1,0 +1,56 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// The state evicts the resources that have been free the longest, and a watch must still see their release. A state
+// that is older than the caller's index must not report a change.
+func TestWatch_ResourceEvicted_IsOutdated(t *testing.T) {
+	settings := lease.DefaultSettings()
+	settings.MaxIdle = 1
+	state, index, session := lease.New(), uint64(0), lease.SessionID(0)
+	apply := func(c lease.Command) lease.Result {
+		t.Helper()
+		index++
+		c.Session, c.Seq = session, index
+		results, _ := state.Apply(index, 1, lease.Entry{Term: 1, Commands: []lease.Command{c}})
+		if len(results) != 1 || results[0].Code != lease.OK {
+			t.Fatalf("%+v", results)
+		}
+		return results[0]
+	}
+	apply(lease.Command{Op: lease.OpConfigure, Settings: &settings, MinToken: 1})
+	session = apply(lease.Command{Op: lease.OpOpenSession, Node: "n"}).Session
+
+	known := Watch{WatchKey: WatchKey{Space: lease.Locks, Name: "a"}}
+	if known.IsOutdated(state) {
+		t.Error("a name that was never used has changed")
+	}
+	names := []string{"a", "b"}
+	for _, name := range names {
+		apply(lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: testLeaseID(name), Owner: name,
+			TTL: time.Minute, Limit: 1, Attempt: 1})
+		if name == "a" {
+			known.Index = state.IndexOf(lease.Locks, "a")
+		}
+	}
+	if known.IsOutdated(state) {
+		t.Error("nothing has happened")
+	}
+	for _, name := range names {
+		apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name, Lease: testLeaseID(name)})
+	}
+	if state.IndexOf(lease.Locks, "a") != 0 || !known.IsOutdated(state) {
+		t.Error("the release is missed")
+	}
+	known.Index = state.Index() + 1
+	if known.IsOutdated(state) {
+		t.Error("a state from before it reports a change")
+	}
+}
+
+func testLeaseID(name string) lease.ID { return lease.ID(name + "-0123456789abcdefghijklmn") }

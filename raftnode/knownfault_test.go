@@ -1,0 +1,36 @@
+//go:build knownfault
+
+package raftnode
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// A hypervisor pauses a virtual machine for a minute, and the machine's clocks stop during that time.
+func TestKnownFault_PausedVM_ClocksStop_HoldIsLostInTime(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		paused, other := tc.follower(), tc.leader()
+		hold := tc.mustOpenHold(paused, lockCommand("l", "paused", 10*time.Second, 1), -1)
+		next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 2), time.Hour)
+		tc.sleep(3 * time.Second)
+		tc.isolate(paused)
+		paused.clock.setRate(0)
+		tc.sleep(time.Minute)
+		tc.wantGrant(next, time.Second, "the next in line")
+		paused.clock.setRate(1)
+		begin := time.Now()
+		if now := hold.State(); now.ClaimState == lease.Holding {
+			t.Errorf("another has the lock, and this sidecar says: held, valid for %v", now.ValidFor)
+		}
+		tc.net.HealAll()
+		for hold.State().ClaimState == lease.Holding && time.Since(begin) < time.Minute {
+			tc.sleep(time.Millisecond)
+		}
+		t.Logf("two holders for %v after the machine went on", time.Since(begin))
+		hold.Close(disconnectWhileHolding)
+	})
+}

@@ -1,0 +1,234 @@
+package raftnode
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// withPodConfig gives all hosts the settings of a Kubernetes deployment.
+func withPodConfig(dns *podDNS) func(*testCluster) {
+	return func(tc *testCluster) { tc.timing, tc.configure = LAN, dns.configure }
+}
+
+// startThreePods starts three new pods.
+func (tc *testCluster) startThreePods(dns *podDNS) (fresh []*testHost) {
+	for i := range 3 {
+		fresh = append(fresh, tc.startPod(dns, fmt.Sprint("m", i)))
+	}
+	return fresh
+}
+
+// wantLeader reports an error if no Raft leader is elected within the limit.
+func (tc *testCluster) wantLeader(limit time.Duration, hosts []*testHost) {
+	tc.t.Helper()
+	begin := time.Now()
+	if !tc.waitForLeader(limit) {
+		tc.t.Errorf("there is no Raft leader after %v", limit)
+		tc.reportStatuses(hosts)
+	}
+	tc.t.Logf("led after %v", time.Since(begin))
+}
+
+// All pods are deleted at the same time and replaced by new ones. Some of those start while the last voter has
+// already decided to shut down but is still finishing requests for half a second.
+func TestPods_AllReplacedTogether_ClusterServes(t *testing.T) {
+	for offset, limit := range map[time.Duration]time.Duration{
+		2 * time.Second: 35 * time.Second, 2250 * time.Millisecond: 35 * time.Second,
+		20 * time.Second: 5 * time.Second, // no old pod is left
+	} {
+		t.Run(fmt.Sprint(offset), func(t *testing.T) {
+			dns := newPodDNS(t, 3)
+			runCluster(t, 3, func(tc *testCluster) {
+				tc.sleep(10 * time.Second)
+				var gone sync.WaitGroup
+				for _, h := range slices.Clone(tc.hosts) {
+					gone.Go(func() { tc.terminatePod(dns, h, 500*time.Millisecond) })
+				}
+				tc.sleep(offset)
+				fresh := tc.startThreePods(dns)
+				gone.Wait()
+				tc.wantLeader(limit, fresh)
+			}, withPodConfig(dns))
+		})
+	}
+}
+
+// The last voter has dissolved the cluster, but its process keeps running for a minute.
+func TestPods_LastVoterHangs_BootstrapsNewCluster(t *testing.T) {
+	dns := newPodDNS(t, 3)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(10 * time.Second)
+		old := slices.Clone(tc.hosts)
+		var left sync.WaitGroup
+		for _, h := range old {
+			left.Go(func() {
+				if err := h.runningNode().Leave(timeoutCtx(15 * time.Second)); err != nil {
+					t.Error(err)
+				}
+				if last := h.runningNode().replica.Instance() != nil; !last {
+					h.stop()
+					dns.set(h.name, false)
+				}
+			})
+		}
+		left.Wait()
+		fresh := tc.startThreePods(dns)
+		tc.sleep(time.Minute)
+		for _, h := range old {
+			if h.runningNode() != nil {
+				h.stop()
+				dns.set(h.name, false)
+			}
+		}
+		tc.wantLeader(35*time.Second, fresh)
+	}, withPodConfig(dns))
+}
+
+// A job uses a deployment's cluster as a permanent proxy. When all pods are replaced, the job must not direct the new
+// pods to the old cluster.
+func TestPods_AllReplacedWhileJobRuns_BootstrapsNewCluster(t *testing.T) {
+	for killed, limit := range map[bool]time.Duration{false: 40 * time.Second, true: 2 * time.Minute} {
+		t.Run(fmt.Sprint("killed ", killed), func(t *testing.T) {
+			dns := newPodDNS(t, 3)
+			runCluster(t, 3, func(tc *testCluster) {
+				old := slices.Clone(tc.hosts)
+				job := tc.startPod(dns, "job")
+				dns.set("job", false)
+				tc.eventually(10*time.Second, "the job has joined", job.runningNode().self.Joined.Load)
+				tc.sleep(10 * time.Second)
+				var gone sync.WaitGroup
+				for _, h := range old {
+					if killed {
+						h.crash()
+						dns.set(h.name, false)
+					} else {
+						gone.Go(func() { tc.terminatePod(dns, h, 0) })
+					}
+				}
+				gone.Wait()
+				fresh := tc.startThreePods(dns)
+				tc.wantLeader(limit, fresh)
+				tc.eventually(30*time.Second, "the job uses the new group", func() bool {
+					out, err := job.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("nightly", "job", time.Hour, 1), 0)
+					return err == nil && out.State == lease.Holding
+				})
+			}, withPodConfig(dns))
+		})
+	}
+}
+
+// A proxy is partitioned from an ephemeral cluster for longer than the cluster waits for an ephemeral member. Its
+// lock has a long TTL and is kept.
+func TestProxy_LongPartitionFromEphemeralCluster_KeepsHold(t *testing.T) {
+	dns := newPodDNS(t, 3)
+	runCluster(t, 3, func(tc *testCluster) {
+		proxy := tc.startPod(dns, "job")
+		tc.eventually(10*time.Second, "the agent has joined", proxy.runningNode().self.Joined.Load)
+		hold := tc.mustOpenHold(proxy, lockCommand("l", "agent", time.Hour, 1), -1)
+		tc.isolate(proxy)
+		tc.sleep(2 * time.Minute)
+		if now := hold.State(); now.ClaimState != lease.Holding {
+			t.Errorf("while it is cut off: %+v", now)
+		}
+		tc.net.HealAll()
+		tc.eventually(time.Minute, "the agent is back", func() bool { return proxy.runningNode().Status().Leader != nil })
+		tc.sleep(10 * time.Second)
+		if now := hold.State(); now.ClaimState != lease.Holding || tc.holderCount(proxy, "l") != 1 {
+			t.Errorf("after that: %+v", now)
+		}
+		hold.Close(disconnectWhileHolding)
+	}, withPodConfig(dns))
+}
+
+// Of two pods, the voter leaves while the other one's container is restarting. That one has all the data.
+func TestLeave_LastVoter_WaitsForRestartingNonVoter(t *testing.T) {
+	runCluster(t, 1, func(tc *testCluster) {
+		voter := tc.hosts[0]
+		tc.mustAcquire(voter, lockCommand("nightly", "first", time.Hour, 1))
+		nonVoter := tc.joinNode("n2", func(c *Config) { c.Ephemeral, c.NonVoters = true, 2 })
+		tc.eventually(20*time.Second, "a spare", func() bool { return tc.roles()["n2"] == NonVoter })
+		tc.sleep(10 * time.Second)
+		nonVoter.kill()
+		time.AfterFunc(3*time.Second, func() { nonVoter.start() })
+		if err := voter.runningNode().Leave(timeoutCtx(15 * time.Second)); err != nil {
+			t.Error(err)
+		}
+		voter.stop()
+		tc.wantLeader(10*time.Second, []*testHost{nonVoter})
+		if n := tc.holderCount(nonVoter, "nightly"); n != 1 {
+			t.Errorf("%d hold the lock", n)
+		}
+	}, func(tc *testCluster) {
+		tc.timing = LAN
+		tc.configure = func(c *Config) { c.Voters, c.NonVoters, c.Ephemeral = 3, 2, true }
+	})
+}
+
+// A cluster is running, but DNS lists only three new pods with the same flags.
+func TestPods_DNSOmitsCluster_NewPodsJoinIt(t *testing.T) {
+	for _, after := range []time.Duration{7 * time.Second, 8 * time.Second, 11500 * time.Millisecond} {
+		t.Run(fmt.Sprint(after), func(t *testing.T) {
+			dns := newPodDNS(t, 3)
+			runCluster(t, 3, func(tc *testCluster) {
+				tc.sleep(after)
+				old := tc.hosts[0].runningNode().self.Cluster()
+				for _, h := range tc.hosts {
+					dns.set(h.name, false)
+				}
+				fresh := tc.startThreePods(dns)
+				tc.sleep(10 * time.Second)
+				for _, h := range fresh {
+					if now := h.runningNode().self.Cluster(); now != old || !h.runningNode().self.Joined.Load() {
+						t.Errorf("%s is of cluster %.8s, not of %.8s: %s", h.name, now, old, h.runningNode().Status().NotReadyReason)
+					}
+				}
+			}, withPodConfig(dns))
+		})
+	}
+}
+
+// Three new nodes can be discovered only by a new proxy. They join the proxy's cluster.
+func TestPods_DiscoveredOnlyByProxy_JoinItsCluster(t *testing.T) {
+	for _, after := range []time.Duration{0, time.Second, 3 * time.Second} {
+		t.Run(fmt.Sprint(after), func(t *testing.T) {
+			known, others := newPodDNS(t, 3), newPodDNS(t, 0)
+			runCluster(t, 3, func(tc *testCluster) {
+				job := tc.startPod(known, "job")
+				tc.eventually(10*time.Second, "the agent is taken in", func() bool { return job.runningNode().self.Joined.Load() })
+				job.stop()
+				job.configure = func(c *Config) { known.configure(c); c.Join = append(c.Join, "file:"+others.path) }
+				job.start()
+				tc.sleep(10*time.Second + after)
+				for _, h := range tc.startThreePods(others) {
+					tc.eventually(10*time.Second, h.name+" joins the group", func() bool {
+						return h.runningNode().self.Cluster() == job.runningNode().self.Cluster() && h.runningNode().self.Joined.Load()
+					})
+				}
+			}, withPodConfig(known))
+		})
+	}
+}
+
+// Two of three voters are lost with their data. The operator deletes all pods, as documented.
+func TestPods_QuorumLostAndAllDeleted_BootstrapsNewCluster(t *testing.T) {
+	dns := newPodDNS(t, 3)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(10 * time.Second)
+		for _, h := range tc.hosts[:2] {
+			h.crash()
+			dns.set(h.name, false)
+		}
+		tc.sleep(20 * time.Second)
+		last := tc.hosts[2]
+		var gone sync.WaitGroup
+		gone.Go(func() { tc.terminatePod(dns, last, 200*time.Millisecond) })
+		fresh := tc.startThreePods(dns)
+		gone.Wait()
+		tc.wantLeader(50*time.Second, fresh)
+	}, withPodConfig(dns))
+}

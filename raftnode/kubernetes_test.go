@@ -1,0 +1,265 @@
+package raftnode
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+// podDNS simulates the DNS name of a deployment with a file that lists the current pods.
+type podDNS struct {
+	mu    sync.Mutex
+	path  string
+	names map[string]bool
+}
+
+// newPodDNS returns a podDNS that lists the pods n1 to n<size>.
+func newPodDNS(t *testing.T, size int) *podDNS {
+	dns := &podDNS{path: filepath.Join(t.TempDir(), "pods"), names: map[string]bool{}}
+	for i := 1; i <= size; i++ {
+		dns.set(fmt.Sprint("n", i), true)
+	}
+	return dns
+}
+
+func (p *podDNS) set(name string, present bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if present {
+		p.names[name] = true
+	} else {
+		delete(p.names, name)
+	}
+	var b strings.Builder
+	for n := range p.names {
+		fmt.Fprintf(&b, "%s:5626\n", n)
+	}
+	tmp := p.path + ".new"
+	_ = os.WriteFile(tmp, []byte(b.String()), 0o600)
+	_ = os.Rename(tmp, p.path)
+}
+
+// configure applies the settings of deploy/kubernetes/deployment.
+func (p *podDNS) configure(c *Config) {
+	c.ClusterSize, c.Voters, c.NonVoters, c.Ephemeral = 3, 3, 2, true
+	c.Join = []string{"file:" + p.path}
+	c.Proxy = c.Name == "job" // a pod that only uses the deployment's cluster
+}
+
+// withoutLogCheck excludes a host from the applied-log check, because it may belong to another cluster.
+func withoutLogCheck(d *Deps) { d.testHooks = replica.TestHooks{} }
+
+// startPod starts a new pod.
+func (tc *testCluster) startPod(dns *podDNS, name string) *testHost {
+	h := &testHost{cluster: tc, name: name, clock: newSkewedClock(1), dir: filepath.Join(tc.root, name), configure: dns.configure,
+		configureDeps: withoutLogCheck}
+	tc.mu.Lock()
+	tc.hosts = append(tc.hosts, h)
+	tc.mu.Unlock()
+	dns.set(name, true)
+	h.start()
+	return h
+}
+
+// terminatePod does what SIGTERM does to an idle pod: it leaves the cluster (for up to 15s), finishes in-flight
+// requests, and closes the node.
+func (tc *testCluster) terminatePod(dns *podDNS, h *testHost, requests time.Duration) {
+	if err := h.runningNode().Leave(timeoutCtx(15 * time.Second)); err != nil {
+		tc.t.Logf("%s: %v", h.name, err)
+	}
+	time.Sleep(requests)
+	h.stop()
+	dns.set(h.name, false)
+}
+
+// reportStatuses reports the status of each running host as a test error.
+func (tc *testCluster) reportStatuses(hosts []*testHost) {
+	for _, h := range hosts {
+		if n := h.runningNode(); n != nil {
+			st := n.Status()
+			tc.t.Errorf("%s: cluster %.8s role %q ready %v, voters %d of which healthy %d; because %q", h.name,
+				st.ClusterID, st.Role, st.Ready, st.Voters, st.HealthyVoters, st.NotReadyReason)
+		}
+	}
+}
+
+// waitForLeader reports whether a Raft leader appears within the limit.
+func (tc *testCluster) waitForLeader(limit time.Duration) bool {
+	for begin := time.Now(); time.Since(begin) < limit; tc.sleep(100 * time.Millisecond) {
+		if tc.leader() != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// cloneCluster copies the disks of running hosts and returns a test cluster of stopped hosts that use the copies.
+func (tc *testCluster) cloneCluster(dns *podDNS, of []*testHost) *testCluster {
+	other := tc.newEmptyCluster()
+	for i, h := range of {
+		dir := tc.copyDisk(h, fmt.Sprint("clone", i))
+		name := h.runningNode().cfg.Name
+		other.hosts = append(other.hosts, &testHost{cluster: other, name: fmt.Sprint("c", i), clock: newSkewedClock(1),
+			dir: dir, configureDeps: withoutLogCheck, fatalErrs: make(chan error, 4), configure: func(c *Config) {
+				c.Name, c.ClusterSize, c.Voters, c.NonVoters, c.Join = name, 3, 3, 0, []string{"file:" + dns.path}
+			}})
+	}
+	return other
+}
+
+// stopFailedHosts stops the hosts whose node has reported a fatal error, and returns their number.
+func (tc *testCluster) stopFailedHosts() (n int) {
+	for _, h := range tc.hosts {
+		select {
+		case err := <-h.fatalErrs:
+			tc.t.Logf("%s (%s) ends: %.230v", h.name, h.runningNode().cfg.Name, err)
+			n++
+			h.stop()
+		default:
+		}
+	}
+	return n
+}
+
+// A Deployment is scaled down from 8 to 3 pods. All members are among those that stop.
+func TestPods_ScaleDownStopsAllMembers_KeepsLocks(t *testing.T) {
+	for _, requests := range []time.Duration{0, 500 * time.Millisecond} {
+		t.Run(fmt.Sprint(requests), func(t *testing.T) {
+			dns := newPodDNS(t, 8)
+			runCluster(t, 8, func(tc *testCluster) {
+				tc.awaitRoles(30*time.Second, 3, 2, 3)
+				tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
+				tc.sleep(5 * time.Second)
+				roles := tc.roles()
+				var gone sync.WaitGroup
+				var stay []*testHost
+				for _, h := range slices.Clone(tc.hosts) {
+					if roles[h.name] == Proxy {
+						stay = append(stay, h)
+					} else {
+						gone.Go(func() { tc.terminatePod(dns, h, requests) })
+					}
+				}
+				gone.Wait()
+				tc.wantLeader(time.Minute, stay)
+				if n := tc.holderCount(stay[0], "nightly"); n != 1 {
+					t.Errorf("%d hold the lock", n)
+				}
+			}, withPodConfig(dns))
+		})
+	}
+}
+
+// A Deployment of 6 pods is replaced with maxSurge 2 and maxUnavailable 2, without minReadySeconds.
+func TestPods_FastRollout_KeepsLocks(t *testing.T) {
+	for _, at := range []int{2, 3} {
+		t.Run(fmt.Sprint(at), func(t *testing.T) {
+			dns := newPodDNS(t, 6)
+			runCluster(t, 6, func(tc *testCluster) {
+				tc.awaitRoles(30*time.Second, 3, 2, 1)
+				tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
+				tc.sleep(5 * time.Second)
+				old := slices.Clone(tc.hosts)
+				var gone sync.WaitGroup
+				var fresh []*testHost
+				for wave := 0; wave*at < len(old); wave++ {
+					for i := range at {
+						fresh = append(fresh, tc.startPod(dns, fmt.Sprintf("m%d-%d", wave, i)))
+					}
+					tc.eventually(2*time.Minute, "the new pods are ready", func() bool {
+						return !slices.ContainsFunc(fresh, func(h *testHost) bool { return !h.runningNode().Status().Ready })
+					})
+					for _, h := range old[wave*at : min(len(old), (wave+1)*at)] {
+						gone.Go(func() { tc.terminatePod(dns, h, 200*time.Millisecond) })
+					}
+				}
+				gone.Wait()
+				tc.wantLeader(time.Minute, fresh)
+				if n := tc.holderCount(fresh[0], "nightly"); n != 1 {
+					t.Errorf("%d hold the lock", n)
+				}
+			}, withPodConfig(dns))
+		})
+	}
+}
+
+// All nodes stop and restart, each at the address that another one had.
+func TestMembership_AddressesSwapped_ClusterRecovers(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(5 * time.Second)
+		tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
+		tc.sleep(5 * time.Second)
+		dirs, names := []string{}, []string{}
+		for _, h := range tc.hosts {
+			h.crash()
+			dirs, names = append(dirs, h.dir), append(names, h.name)
+		}
+		for i, h := range tc.hosts {
+			k := (i + 1) % 3
+			h.dir = dirs[k]
+			h.configure = func(c *Config) { c.Name = names[k]; c.ClusterSize, c.Voters = 3, 3 }
+		}
+		for _, h := range tc.hosts {
+			h.start()
+		}
+		tc.wantLeader(time.Minute, tc.hosts)
+		if n := tc.holderCount(tc.hosts[0], "nightly"); n != 1 {
+			t.Errorf("%d hold the lock", n)
+		}
+	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LAN })
+}
+
+// Every machine has been replaced. Then all old machines are restored from one night's backup.
+func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
+	dns := newPodDNS(t, 3)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(10 * time.Second)
+		old := slices.Clone(tc.hosts)
+		other := tc.cloneCluster(dns, old)
+		defer other.stopHosts()
+		tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
+		for i, h := range old {
+			n := tc.joinNode(fmt.Sprint("m", i), func(c *Config) { c.NonVoters, c.Join = 0, []string{"file:" + dns.path} })
+			dns.set(n.name, true)
+			tc.sleep(5 * time.Second)
+			if err := n.runningNode().RemoveMember(timeoutCtx(20*time.Second), h.runningNode().self.ID); err != nil {
+				t.Error(err)
+			}
+			h.stop()
+			dns.set(h.name, false)
+			tc.awaitRoles(30*time.Second, 3, 0, 0)
+		}
+		tc.sleep(time.Minute)
+		for _, h := range other.hosts {
+			dns.set(h.name, true)
+			h.start()
+		}
+		tc.sleep(time.Minute)
+		t.Logf("%d of 3 restored sidecars end", other.stopFailedHosts())
+		for _, h := range other.hosts {
+			if h.runningNode() == nil {
+				continue
+			}
+			out, err := h.runningNode().Acquire(timeoutCtx(10*time.Second), lockCommand("nightly", "second", time.Hour, 1), 0)
+			if err == nil && out.State == lease.Holding {
+				t.Errorf("%s grants a lock that the group has granted", h.name)
+			}
+		}
+		if tc.leader() == nil {
+			t.Error("the group has no leader")
+		}
+	}, func(tc *testCluster) {
+		tc.timing = LAN
+		tc.configure = func(c *Config) {
+			c.ClusterSize, c.Voters, c.NonVoters, c.Join = 3, 3, 0, []string{"file:" + dns.path}
+		}
+	})
+}

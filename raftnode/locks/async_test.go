@@ -1,0 +1,146 @@
+package locks
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+// startAndWait calls Start and waits for the result.
+func startAndWait(ctx context.Context, s *Service, c lease.Command) (out TimedResult, err error) {
+	done := make(chan struct{})
+	s.Start(ctx, c, func(o TimedResult, e error) {
+		out, err = o, e
+		close(done)
+	})
+	<-done
+	return out, err
+}
+
+func TestStart_NoRaftLeaderForAWhile_SucceedsOnce(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+			t.Fatal(err)
+		}
+		g.down.Store(true)
+		time.AfterFunc(startTimeout/2, func() { g.down.Store(false) })
+		began := time.Now()
+		out, err := startAndWait(t.Context(), s, acquireCmd(lease.Locks, "l", "holder"))
+		if err != nil || out.State != lease.Holding || !out.Created || time.Since(began) < startTimeout/2 {
+			t.Errorf("after %v: %+v %v", time.Since(began), out, err)
+		}
+	})
+}
+
+func TestStart_NoRaftLeader_FailsInTime(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		g.down.Store(true)
+		began := time.Now()
+		_, err := startAndWait(t.Context(), s, acquireCmd(lease.Locks, "l", "holder"))
+		if replicaErr, ok := errors.AsType[*replica.Error](err); !ok || replicaErr.Code != replica.NoLeader ||
+			time.Since(began) != startTimeout {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
+}
+
+// The lease could have expired before the response arrived, so another client could hold the lock.
+func TestStart_ResponseDelayed_Retries(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+			t.Fatal(err)
+		}
+		c, sent := acquireCmd(lease.Locks, "l", "holder"), 0
+		c.TTL = time.Second
+		g.beforeResponse = func(applied *lease.Command) {
+			if sent++; sent == 1 {
+				time.Sleep(c.TTL - safetyMargin(c.TTL)/2)
+			}
+		}
+		out, err := startAndWait(t.Context(), s, c)
+		if err != nil || out.State != lease.Holding || out.ValidFor < c.TTL/2 || sent != 2 {
+			t.Errorf("sent %d times: %+v %v", sent, out, err)
+		}
+	})
+}
+
+func TestStart_CallerDisconnected_ReleasesLock(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+			t.Fatal(err)
+		}
+		ctx, disconnect := context.WithCancel(t.Context())
+		g.beforeResponse = func(*lease.Command) { disconnect() }
+		c := acquireCmd(lease.Locks, "l", "holder")
+		if out, err := startAndWait(ctx, s, c); err == nil {
+			t.Errorf("%+v", out)
+		}
+		synctest.Wait()
+		if standing, _ := g.state.ClaimStateOf(lease.Locks, "l", c.Lease); standing != lease.Absent {
+			t.Errorf("standing %v after the caller has gone", standing)
+		}
+	})
+}
+
+func TestWithdraw_GrantNotDelivered_ReleasesLock(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		c := acquireCmd(lease.Locks, "l", "holder")
+		c.Attempt = 7
+		if out, err := startAndWait(t.Context(), s, c); err != nil || out.State != lease.Holding {
+			t.Fatalf("%+v %v", out, err)
+		}
+		repeated := c
+		repeated.Attempt = 8
+		if _, err := startAndWait(t.Context(), s, repeated); err != nil {
+			t.Fatal(err)
+		}
+		s.Withdraw(c)
+		synctest.Wait()
+		if standing, _ := g.state.ClaimStateOf(lease.Locks, "l", c.Lease); standing != lease.Holding {
+			t.Errorf("standing %v, although another call of the client has the lock", standing)
+		}
+		s.Withdraw(repeated)
+		synctest.Wait()
+		if standing, _ := g.state.ClaimStateOf(lease.Locks, "l", c.Lease); standing != lease.Absent {
+			t.Errorf("standing %v after the last withdrawal", standing)
+		}
+	})
+}
+
+func TestStartHold_LeaseRevoked_IsLost(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+			t.Fatal(err)
+		}
+		changes, held := 0, make(chan Hold, 1)
+		c := acquireCmd(lease.Locks, "l", "holder")
+		s.StartHold(t.Context(), c, 0, func() { changes++ }, func(h Hold, _ TimedResult, err error) {
+			if err != nil {
+				t.Error(err)
+			}
+			held <- h
+		})
+		h := <-held
+		time.Sleep(3 * c.TTL) // the sidecar renews it
+		if now := h.State(); now.ClaimState != lease.Holding || now.ValidFor < c.TTL/2 {
+			t.Errorf("%+v", now)
+		}
+		revoked := lease.Command{Op: lease.OpRevokeLease, Lease: c.Lease}
+		if out, err := s.Do(t.Context(), revoked); err != nil || out.Code != lease.OK {
+			t.Fatalf("%+v %v", out, err)
+		}
+		synctest.Wait()
+		if now := h.State(); now.Lost != "released" {
+			t.Errorf("%+v", now)
+		}
+		h.Close(CloseOptions{})
+		if changes == 0 || g.watches != 0 {
+			t.Errorf("%d changes were reported, and %d watches are left", changes, g.watches)
+		}
+	})
+}

@@ -1,0 +1,119 @@
+package locks
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+func TestDedupSession_ReportsLowestPendingSeq(t *testing.T) {
+	opened := 0
+	open := func(context.Context) (string, lease.SessionID, error) {
+		opened++
+		return "cluster", lease.SessionID(opened), nil
+	}
+	s := dedupSession{opening: make(chan struct{}, 1)}
+	next := func() commandID {
+		t.Helper()
+		id, err := s.nextID(t.Context(), open)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id
+	}
+	a, b, c := next(), next(), next()
+	want := func(got commandID, seq, low uint64) {
+		t.Helper()
+		if got.Seq != seq || got.MinPendingSeq != low {
+			t.Errorf("seq %d low %d, want %d %d", got.Seq, got.MinPendingSeq, seq, low)
+		}
+	}
+	want(a, 1, 1)
+	want(c, 3, 1)
+	s.complete(b)
+	want(next(), 4, 1) // the first command is still pending
+	s.complete(a)
+	want(next(), 5, 3)
+	s.complete(c)
+	s.complete(c)
+	want(next(), 6, 4)
+	s.invalidate(a)
+	fresh := next()
+	want(fresh, 1, 1)
+	s.complete(b) // belongs to the previous session
+	s.invalidate(a)
+	want(next(), 2, 1)
+	if opened != 2 {
+		t.Errorf("%d sessions were opened", opened)
+	}
+}
+
+func TestDedupSession_ConcurrentCallers_ShareOneOpen(t *testing.T) {
+	s := dedupSession{opening: make(chan struct{}, 1)}
+	release := make(chan struct{})
+	opened := 0
+	open := func(context.Context) (string, lease.SessionID, error) {
+		opened++
+		<-release
+		if opened == 1 {
+			return "", 0, errors.New("nobody leads")
+		}
+		return "cluster", 7, nil
+	}
+	errs := make(chan error, 20)
+	for range 20 {
+		go func() {
+			_, err := s.nextID(t.Context(), open)
+			errs <- err
+		}()
+	}
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	for len(s.opening) == 0 {
+	}
+	if _, err := s.nextID(gone, open); !errors.Is(err, context.Canceled) {
+		t.Errorf("who has gone still waits: %v", err)
+	}
+	close(release)
+	failed := 0
+	for range 20 {
+		if <-errs != nil {
+			failed++
+		}
+	}
+	if failed != 1 || opened != 2 {
+		t.Errorf("%d of 20 failed, %d tried to open", failed, opened)
+	}
+}
+
+// unresponsiveCluster applies commands but drops the responses.
+type unresponsiveCluster struct{ *fakeCluster }
+
+func (g unresponsiveCluster) Propose(cluster string, p *replica.Proposal, r replica.QueueOptions) error {
+	return g.fakeCluster.Propose(cluster, &replica.Proposal{Command: p.Command, Done: func(lease.Result, error) { p.Claim() }}, r)
+}
+
+// Retries must not open additional sessions, because the cluster keeps at most [lease.MaxSessions].
+func TestDedupSession_ResponsesLost_OpenIsIdempotent(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		s.cfg.State = unresponsiveCluster{g}
+		for range 10 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if out, err := s.Do(ctx, acquireCmd(lease.Locks, "l", "a")); err == nil {
+				t.Fatalf("%+v", out)
+			}
+			cancel()
+		}
+		if n := g.state.Counts().Sessions; n != 1 {
+			t.Errorf("%d sessions", n)
+		}
+		s.cfg.State = g
+		if out, err := s.Do(t.Context(), acquireCmd(lease.Locks, "l", "a")); err != nil || out.State != lease.Holding {
+			t.Errorf("%+v %v", out, err)
+		}
+	})
+}

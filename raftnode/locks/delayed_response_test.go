@@ -1,0 +1,137 @@
+package locks
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// The command that dequeues a hold is slow. In the meantime the hold is granted the lock, the renewer notifies its
+// client, and an administrator force-releases it.
+func TestHold_ForceReleasedDuringDequeue_NoSecondHolder(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		do := func(c lease.Command) TimedResult {
+			out, err := s.Do(t.Context(), c)
+			if err != nil || out.Code != lease.OK {
+				t.Errorf("%+v %v", out, err)
+			}
+			return out
+		}
+		first := acquireCmd(lease.Locks, "l", "first")
+		do(first)
+		begun, applied := make(chan Hold, 1), make(chan struct{})
+		g.beforeApply = func(w *lease.Command) {
+			if w.Op != lease.OpEndWait {
+				return
+			}
+			do(releaseCmd(first))
+			h := <-begun
+			for h.State().ClaimState != lease.Holding {
+				time.Sleep(time.Millisecond)
+			}
+			do(lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "l", Token: h.State().Token, Message: "why"})
+		}
+		g.beforeResponse = func(w *lease.Command) { // the response is slow too
+			if w.Op == lease.OpEndWait {
+				close(applied)
+				time.Sleep(time.Second)
+			}
+		}
+		c := acquireCmd(lease.Locks, "l", "holder")
+		c.Attempt, c.TTL = 7, time.Minute
+		h, _, err := s.Hold(t.Context(), c, 4*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer h.Close(CloseOptions{Release: true, GrantDelivered: true})
+		begun <- h
+		<-applied
+		next, err := s.Do(t.Context(), acquireCmd(lease.Locks, "l", "next"))
+		if now := h.State(); now.ClaimState == lease.Holding && next.State == lease.Holding {
+			t.Errorf("two holders: the first one for %v, the next by token %d, %v", now.ValidFor, next.Token, err)
+		}
+	})
+}
+
+// The response arrives after the lease could have expired, when another client holds the lock.
+func TestDo_RenewalResponseDelayed_Retries(t *testing.T) {
+	for _, explicit := range []bool{false, true} {
+		withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+			do := func(c lease.Command) TimedResult {
+				out, err := s.Do(t.Context(), c)
+				if err != nil {
+					t.Error(err)
+				}
+				return out
+			}
+			c := acquireCmd(lease.Locks, "l", "holder")
+			renewal := lease.Command{Op: lease.OpRenew, Space: c.Space, Name: c.Name, Lease: c.Lease}
+			if explicit {
+				do(lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL})
+				renewal = lease.Command{Op: lease.OpRenewLease, Lease: c.Lease}
+			}
+			do(c)
+			g.beforeResponse = func(*lease.Command) {
+				g.beforeResponse = nil
+				time.Sleep(c.TTL + time.Second)
+				if out := do(acquireCmd(lease.Locks, "l", "other")); out.State != lease.Holding {
+					t.Errorf("%+v", out)
+				}
+			}
+			if out := do(renewal); out.Code != lease.LeaseEnded {
+				t.Errorf("explicit %v: %q, renewed for %v, with %+v", explicit, out.Code, out.ValidFor, out.Claims)
+			}
+		})
+	}
+}
+
+// The response arrives when the lock is already free, so a retry would be rejected.
+func TestDo_ForceReleaseResponseDelayed_Succeeds(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		c := acquireCmd(lease.Locks, "l", "holder")
+		held, err := s.Do(t.Context(), c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g.beforeResponse = func(*lease.Command) { time.Sleep(c.TTL + time.Second) }
+		out, err := s.Do(t.Context(), lease.Command{Op: lease.OpForceRelease, Space: c.Space, Name: c.Name,
+			Token: held.Token, Message: "stuck"})
+		if err != nil || out.Code != lease.OK {
+			t.Errorf("%q %v", out.Code, err)
+		}
+	})
+}
+
+// Two requests that share a lease from /v1/leases time out together, and the later one removes the claim. The earlier
+// one must report a timeout, not a lost lock.
+func TestAcquire_SharedLeaseAlreadyDequeued_TimesOut(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		holder, waiter := acquireCmd(lease.Locks, "l", "holder"), acquireCmd(lease.Locks, "l", "waiter")
+		session := lease.Command{Op: lease.OpCreateLease, Lease: waiter.Lease, Owner: "waiter", TTL: time.Minute}
+		for _, c := range []lease.Command{holder, session} {
+			if out, err := s.Do(t.Context(), c); err != nil || out.Code != lease.OK {
+				t.Fatalf("%+v %v", out, err)
+			}
+		}
+		g.beforeApply = func(c *lease.Command) {
+			if c.Op == lease.OpEndWait && uint32(c.Attempt) == 1 {
+				time.Sleep(time.Millisecond)
+			}
+		}
+		codes := make(chan lease.Code, 2)
+		for attempt := range uint64(2) {
+			c := waiter
+			c.Attempt = attempt + 1
+			go func() {
+				out, _ := s.Acquire(t.Context(), c, time.Second)
+				codes <- out.Code
+			}()
+			synctest.Wait()
+		}
+		if first, second := <-codes, <-codes; first != lease.WaitTimeout || second != lease.WaitTimeout {
+			t.Errorf("%q and %q", first, second)
+		}
+	})
+}

@@ -1,0 +1,184 @@
+package locks
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+func TestElectionCache_DelayedResponse_DoesNotRestoreLeadership(t *testing.T) {
+	const s = time.Second
+	l := NewElectionCache()
+	l.set("e", "lease", 7, 100*s, 110*s)
+	l.invalidate("e", "lease", 105*s)
+	l.set("e", "lease", 7, 104*s, 114*s) // sent before the invalidation
+	if _, ok := l.lookup("e", 106*s); ok {
+		t.Error("a renewal that was overtaken brought it back")
+	}
+	l.removeExpired(114 * s)
+	l.set("e", "lease", 7, 105*s, 115*s)
+	if _, ok := l.lookup("e", 114*s); ok {
+		t.Error("it was forgotten too soon")
+	}
+	l.set("e", "lease", 8, 106*s, 116*s) // a later grant
+	if lead, ok := l.lookup("e", 110*s); !ok || lead.token != 8 {
+		t.Errorf("a new grant is not seen: %+v", lead)
+	}
+	l.set("e", "lease", 8, 107*s, 115*s)
+	if lead, _ := l.lookup("e", 110*s); lead.safeDeadline != 116*s {
+		t.Errorf("a deadline moved back to %v", lead.safeDeadline)
+	}
+	if _, ok := l.lookup("e", 116*s); ok {
+		t.Error("a lead outlives its deadline")
+	}
+	l.removeExpired(170 * s)
+	if len(l.leading)+len(l.tombstones) != 0 {
+		t.Errorf("%d that lead and %d that are gone are left", len(l.leading), len(l.tombstones))
+	}
+}
+
+// A new member starts from a snapshot, which does not include later grants.
+func TestElectionCache_OlderSnapshot_KeepsNewerLeaderships(t *testing.T) {
+	const now, later = time.Second, time.Hour
+	g := newFakeCluster()
+	session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "n", Nonce: 1}).Session
+	apply := func(c lease.Command) lease.Result {
+		t.Helper()
+		c.Session, c.Seq = session, g.state.Index()
+		res := g.apply(&c)
+		if res.Code != lease.OK {
+			t.Fatalf("%+v", res)
+		}
+		return res
+	}
+	l := NewElectionCache()
+	l.set("e", acquireCmd(lease.Elections, "", "leads").Lease, apply(acquireCmd(lease.Elections, "e", "leads")).Token, 0, later)
+	l.set("f", acquireCmd(lease.Elections, "", "resigns").Lease, apply(acquireCmd(lease.Elections, "f", "resigns")).Token, 0,
+		later)
+	apply(releaseCmd(acquireCmd(lease.Elections, "f", "resigns")))
+	l.set("g", acquireCmd(lease.Elections, "", "came later").Lease, g.state.LastToken()+1, 0, later)
+	l.OnRestore(g.state, now)
+	for election, want := range map[string]bool{"e": true, "f": false, "g": true} {
+		if _, leads := l.lookup(election, now); leads != want {
+			t.Errorf("after the state came, somebody leads %s: %v", election, leads)
+		}
+	}
+}
+
+// Invalidation runs on the apply path, so its cost must not grow with the number of past leaderships.
+func TestElectionCache_ManyInvalidations_DoNotAccumulate(t *testing.T) {
+	l := NewElectionCache()
+	for i := range 100_000 {
+		id := lease.ID(fmt.Sprint(i))
+		l.set("e", id, lease.Token(i+1), 0, time.Hour)
+		l.invalidate("e", id, time.Second)
+	}
+	l.set("e", "now", 1<<40, 2*time.Second, time.Hour)
+	if n := len(l.leading); n != 1 {
+		t.Errorf("an end has %d leads to look at, of which one leads", n)
+	}
+}
+
+// The renewer renews a lease after its client has sent a resignation but before the resignation is applied.
+func TestIsLeader_RenewedDuringResignation_ReturnsFalse(t *testing.T) {
+	const s = time.Second
+	l := NewElectionCache()
+	l.set("e", "lease", 7, 100*s, 110*s)
+	now := 101 * s
+	settled := l.beginResign(&lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e", Lease: "lease"},
+		func() time.Duration { return now })
+	l.set("e", "lease", 7, 102*s, 112*s)
+	if _, leads := l.lookup("e", 102*s); leads {
+		t.Error("a candidate leads while its resignation is under way")
+	}
+	now = 103 * s
+	settled()
+	l.set("e", "lease", 7, 102*s, 112*s)
+	if _, leads := l.lookup("e", 103*s); leads {
+		t.Error("a candidate that has resigned leads")
+	}
+	l.set("e", "lease", 7, 104*s, 114*s)
+	if _, leads := l.lookup("e", 104*s); !leads {
+		t.Error("a renewal after a resignation that has come to nothing is ignored")
+	}
+}
+
+// The local replica is lagging and has not applied the resignation.
+func TestIsLeader_ResignedThroughPipeline_ReturnsFalse(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		g.hasReplica = true
+		c := acquireCmd(lease.Elections, "e", "candidate")
+		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
+			t.Fatalf("%+v %v", out, err)
+		}
+		if out, err := startAndWait(t.Context(), s, releaseCmd(c)); err != nil || out.Code != lease.OK {
+			t.Fatalf("%+v %v", out, err)
+		}
+		if _, validFor, leads := s.IsLeader("e"); leads {
+			t.Errorf("the election is free, and its former leader leads for %v", validFor)
+		}
+	})
+}
+
+// The cluster applies the withdrawal before this sidecar gets the response.
+func TestIsLeader_CandidateDisconnects_ReturnsFalse(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil { // opens a session
+			t.Fatal(err)
+		}
+		ctx, disconnect := context.WithCancel(t.Context())
+		withdrawn := false
+		g.beforeResponse = func(c *lease.Command) {
+			switch c.Op {
+			case lease.OpAcquire:
+				disconnect()
+			case lease.OpDisconnect:
+				withdrawn = true
+				if _, validFor, leads := s.IsLeader("e"); leads {
+					t.Errorf("the election is free, and its former leader leads for %v", validFor)
+				}
+			}
+		}
+		_, err := s.Do(ctx, acquireCmd(lease.Elections, "e", "candidate"))
+		synctest.Wait()
+		if !withdrawn {
+			t.Errorf("not withdrawn: %v", err)
+		}
+	})
+}
+
+// lostCluster simulates a proxy that has lost its cluster and is looking for another.
+type lostCluster struct {
+	*fakeCluster
+	watched atomic.Int32
+}
+
+func (g *lostCluster) Admit() error { return &replica.Error{Code: replica.NotReady} }
+
+func (g *lostCluster) Watch(_ replica.Watch, _ Consistency, notify func()) (stop func()) {
+	if g.watched.Add(1) < 1000 {
+		notify()
+	}
+	return func() {}
+}
+
+func TestWatchLeadership_ClusterLost_BacksOff(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		if out, err := s.Do(t.Context(), acquireCmd(lease.Elections, "e", "candidate")); err != nil || out.State != lease.Holding {
+			t.Fatalf("%+v %v", out, err)
+		}
+		gone := &lostCluster{fakeCluster: g}
+		s.cfg.State = gone
+		g.watchers.NotifyAll()
+		time.Sleep(time.Minute)
+		if n := gone.watched.Load(); n == 0 || n > 60 {
+			t.Errorf("%d watches in a minute", n)
+		}
+	})
+}

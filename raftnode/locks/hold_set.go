@@ -1,0 +1,170 @@
+package locks
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+// holdSet is the set of a sidecar's open holds. It is safe for concurrent use.
+type holdSet struct {
+	mu     sync.Mutex
+	byKey  map[replica.WatchKey][]*hold
+	losses []Loss // recent losses, oldest first; Ago holds the boot time of the loss
+}
+
+func (s *holdSet) add(h *hold) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := h.acquisition.key
+	s.byKey[key] = append(s.byKey[key], h)
+}
+
+func (s *holdSet) remove(h *hold) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := h.acquisition.key
+	rest := slices.DeleteFunc(s.byKey[key], func(other *hold) bool { return other == h })
+	if s.byKey[key] = rest; len(rest) == 0 {
+		delete(s.byKey, key)
+	}
+}
+
+// has reports whether there is an open hold for the given lease and resource.
+func (s *holdSet) has(key replica.WatchKey) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.byKey[key]) > 0
+}
+
+func (s *holdSet) list() (holds []*hold) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, forKey := range s.byKey {
+		holds = append(holds, forKey...)
+	}
+	return holds
+}
+
+// LoseAll marks all leaderships and holds of this sidecar as lost without contacting the cluster.
+func (s *Service) LoseAll(reason LostReason) {
+	s.cfg.Elections.invalidateIf(s.cfg.BootTime(), func(candidate, leadership) bool { return true })
+	for _, h := range s.holds.list() {
+		h.markLost(reason)
+	}
+}
+
+// HoldCounts counts a sidecar's open holds by state.
+type HoldCounts struct {
+	Waiting, Holding int
+	Jeopardy         int // held, but not renewed for half of the TTL
+}
+
+// HoldCounts returns the number of open holds in each state.
+func (s *Service) HoldCounts() (c HoldCounts) {
+	for _, l := range s.renewer.leases() {
+		switch k := l.describe(); {
+		case k.IsRequest || k.ClaimState == lease.Absent:
+		case k.ClaimState == lease.Waiting:
+			c.Waiting++
+		case k.InJeopardy():
+			c.Jeopardy++
+		default:
+			c.Holding++
+		}
+	}
+	return c
+}
+
+// ActiveClient describes a claim that this sidecar maintains for a connected client. It shows operators which clients
+// depend on this process, and does not include the lease ID.
+type ActiveClient struct {
+	Kind      lease.Space
+	Name      string
+	Owner     string
+	IsRequest bool // true for a waiting request, false for a hold
+	HoldState
+}
+
+// HasActiveClients reports whether ActiveClients would return any entries.
+func (s *Service) HasActiveClients() bool {
+	s.renewer.mu.Lock()
+	defer s.renewer.mu.Unlock()
+	return len(s.renewer.tracked) > 0
+}
+
+// ActiveClients returns the claims that this sidecar maintains for connected clients, sorted by name. It does not
+// contact the cluster.
+func (s *Service) ActiveClients() []ActiveClient {
+	var clients []ActiveClient
+	for _, l := range s.renewer.leases() {
+		k := l.describe()
+		if k.ClaimState == lease.Absent { // the hold has been lost
+			continue
+		}
+		for _, name := range l.names {
+			k.Name = name
+			clients = append(clients, k)
+		}
+	}
+	slices.SortFunc(clients, func(a, b ActiveClient) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind), -cmp.Compare(a.ClaimState, b.ClaimState),
+			cmp.Compare(a.Position, b.Position), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Owner, b.Owner))
+	})
+	return clients
+}
+
+// describeRequest returns a function that describes a waiting request as of the start of its wait. The description
+// stays accurate because the request completes as soon as its state changes.
+func (s *Service) describeRequest(c *lease.Command, out TimedResult) func() ActiveClient {
+	k := ActiveClient{c.Space, c.Name, out.Owner, true,
+		HoldState{ClaimState: out.State, Position: out.Position, Token: out.Token, TTL: out.TTL}}
+	return func() ActiveClient {
+		current := k
+		if current.ClaimState == lease.Holding {
+			current.ValidFor = s.validFor(out.safeDeadline)
+		}
+		return current
+	}
+}
+
+// Loss records that a client of this sidecar lost a lock or leadership that it had through a hold. Not every loss
+// appears in the Raft log: while no leader is reachable, a hold is lost at its safe deadline even though its lease
+// may remain valid for longer.
+type Loss struct {
+	Kind     lease.Space
+	Name     string
+	Owner    string
+	Token    lease.Token
+	Reason   LostReason
+	Message  string        // the reason for a forced release or a missed renewal
+	RenewErr lease.Code    // error code of the last renewal, or OK
+	Ago      time.Duration // measured by the local clock
+}
+
+// MaxLosses is the number of recent losses that a sidecar keeps in memory.
+const MaxLosses = 100
+
+func (s *holdSet) addLoss(l Loss) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.losses = append(s.losses[max(0, len(s.losses)+1-MaxLosses):], l)
+}
+
+// Losses returns the recent losses of this sidecar's holds, newest first. It does not contact the cluster.
+func (s *Service) Losses() []Loss {
+	s.ActiveClients() // reading an overdue hold's state records its loss
+	s.holds.mu.Lock()
+	losses := slices.Clone(s.holds.losses)
+	s.holds.mu.Unlock()
+	slices.Reverse(losses)
+	now := s.cfg.BootTime()
+	for i := range losses {
+		losses[i].Ago = now - losses[i].Ago
+	}
+	return losses
+}

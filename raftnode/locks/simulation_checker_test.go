@@ -1,0 +1,136 @@
+package locks
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+// resourceKey identifies a lock or an election.
+type resourceKey struct {
+	space lease.Space
+	name  string
+}
+
+// observedGrant is the grant last reported to the holder of a resource.
+type observedGrant struct {
+	lease lease.ID
+	token lease.Token
+	until time.Time // when it expires
+}
+
+// dequeuedClaim identifies a lease that has left the queue of a resource.
+type dequeuedClaim struct {
+	resourceKey
+	lease lease.ID
+}
+
+// recordHeld records that a grant was reported to a client, and checks that the cluster agrees.
+func (s *simulation) recordHeld(c *lease.Command, token lease.Token, valid time.Duration) {
+	if valid <= 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tracefLocked("%.12s is told that it holds %v by token %d for %v", c.Lease, c.Names(), token, valid)
+	for _, name := range c.Names() {
+		info := s.state.Query(lease.Query{Kind: lease.QueryResource, Space: c.Space, Name: name}).Info
+		if !slices.ContainsFunc(info.Holders, func(h lease.Holder) bool { return h.Token == token }) {
+			s.fail("%.12s was told that it holds %s by token %d, and the group says %+v", c.Lease, name, token, info.Holders)
+		}
+		b, until := s.observed[resourceKey{c.Space, name}], time.Now().Add(valid)
+		if b.token == token && b.until.After(until) {
+			until = b.until
+		}
+		s.observed[resourceKey{c.Space, name}] = observedGrant{c.Lease, token, until}
+	}
+}
+
+// recordStop records that a client no longer relies on its lease for the named resources, or for any resource if no
+// names are given.
+func (s *simulation) recordStop(id lease.ID, names ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k, b := range s.observed {
+		if b.lease == id && (len(names) == 0 || slices.Contains(names, k.name)) {
+			delete(s.observed, k)
+		}
+	}
+}
+
+// recordRequest records that a client is about to send an acquire.
+func (s *simulation) recordRequest(c *lease.Command) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tracefLocked("%.12s asks for %v, attempt %d", c.Lease, c.Names(), uint32(c.Attempt))
+	for _, name := range c.Names() {
+		delete(s.dequeued, dequeuedClaim{resourceKey{c.Space, name}, c.Lease})
+	}
+}
+
+// recordResponse records the response to a client's acquire.
+func (s *simulation) recordResponse(c *lease.Command, code lease.Code, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tracefLocked("%.12s is answered about %v: %q, %v", c.Lease, c.Names(), code, err)
+	replicaErr, ok := errors.AsType[*replica.Error](err)
+	switch {
+	case ok && replicaErr.Code != replica.OutcomeUnknown:
+		s.rejected[uint32(c.Attempt)] = err
+	case code == lease.WaitTimeout || code == lease.LockHeld:
+		for _, name := range c.Names() {
+			s.dequeued[dequeuedClaim{resourceKey{c.Space, name}, c.Lease}] = true
+		}
+	}
+}
+
+// checkApplied checks the guarantees after each applied command. The caller must hold s.mu.
+func (s *simulation) checkApplied(c *lease.Command, r *lease.Result, events []lease.Event) {
+	if c.Op != lease.OpKeepAlive {
+		s.tracefLocked("    log %d: op %d %v %.12s session %d/%d attempt %d: %q standing %d token %d", r.Index, c.Op, c.Names(),
+			c.Lease, c.Session, c.Seq, uint32(c.Attempt), r.Code, r.State, r.Token)
+	}
+	if err := s.state.CheckInvariants(); err != nil {
+		s.fail("%v", err)
+	}
+	if c.Op == lease.OpAcquire && r.Code == lease.OK {
+		s.accepted[uint32(c.Attempt)] = true
+	}
+	for i := range events {
+		e := &events[i]
+		s.tracefLocked("        %v %s %.12s token %d", e.Kind, e.Name, e.Lease, e.Token)
+		if e.Kind != lease.EventGranted {
+			continue
+		}
+		k := resourceKey{e.Space, e.Name}
+		if b := s.observed[k]; time.Now().Before(b.until) {
+			s.fail("%.12s gets %s, and %.12s was told that it holds it for another %v", e.Lease, e.Name, b.lease,
+				time.Until(b.until))
+		}
+		if s.dequeued[dequeuedClaim{k, e.Lease}] && !s.crashes() { // a crashed sidecar does not withdraw its commands
+			s.fail("%.12s gets %s after it was told that it has left the queue", e.Lease, e.Name)
+		}
+	}
+}
+
+// checkFinalState waits until all leases must have expired and checks the remaining state.
+func (s *simulation) checkFinalState() {
+	s.mu.Lock()
+	s.healed = true
+	s.mu.Unlock()
+	time.Sleep(time.Minute)
+	s.apply(&lease.Command{Op: lease.OpOpenSession}) // cluster time advances only with a command
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := s.state.Counts(); n.Leases > 0 || n.Waiters > 0 {
+		s.fail("after all clients have gone, there are %d leases and %d waiters", n.Leases, n.Waiters)
+	}
+	for attempt, err := range s.rejected {
+		if s.accepted[attempt] {
+			s.fail("attempt %d was applied, and its client was told: %v", attempt, err)
+		}
+	}
+}

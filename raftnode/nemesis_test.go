@@ -1,0 +1,186 @@
+package raftnode
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+)
+
+// TestStorm_RandomFaults_PreservesGuarantees runs clients against all nodes while links are cut, delayed and reset,
+// nodes restart and lose power, leadership moves, and snapshots are installed. It then checks every response against
+// the log (P1 to P10, P11, P13, P14, P18).
+func TestStorm_RandomFaults_PreservesGuarantees(t *testing.T) {
+	type storm struct {
+		size   int
+		seed   uint64
+		length time.Duration
+		link   bool // one link is permanently cut
+	}
+	storms := []storm{{3, 1, 25 * time.Second, false}, {3, 2, 25 * time.Second, false}, {5, 3, 20 * time.Second, false},
+		{5, 4, 25 * time.Second, true}}
+	if *long {
+		for seed := range uint64(40) {
+			storms = append(storms, storm{3 + 2*int(seed%2), 100 + seed, 3 * time.Minute, seed%4 == 1})
+		}
+	}
+	for _, s := range storms {
+		t.Run(fmt.Sprintf("%d nodes, seed %d", s.size, s.seed), func(t *testing.T) {
+			runCluster(t, s.size, func(tc *testCluster) { runNemesis(tc, s.seed, s.length) },
+				func(tc *testCluster) { tc.tune, tc.brokenLink = frequentSnapshots, s.link })
+		})
+	}
+}
+
+func runNemesis(tc *testCluster, seed uint64, length time.Duration) {
+	h := newHistory()
+	for i, host := range tc.hosts {
+		host.clock.setRate(1 + 0.001*float64(i%3-1))
+		host.stop()
+		host.disk = newSimDisk(seed + uint64(i))
+		host.start()
+	}
+	until := time.Now().Add(length)
+	var clients sync.WaitGroup
+	for i := range 8 {
+		c := &testClient{cluster: tc, history: h, name: fmt.Sprintf("client%d", i), rng: rand.New(rand.NewPCG(seed, uint64(i)))}
+		clients.Go(func() { c.run(until) })
+	}
+	nem := &nemesis{cluster: tc, rng: rand.New(rand.NewPCG(seed, 1000)), faultCounts: map[string]int{}}
+	nem.run(until)
+	nem.heal()
+	clients.Wait()
+	tc.awaitReady()
+	// All remaining holders and waiters must now expire (P4, P7).
+	tc.eventually(15*time.Second, "all leases end", func() bool {
+		l := tc.leader()
+		if l == nil {
+			return false
+		}
+		c := l.runningNode().Counts()
+		return c.Leases == 0 && c.LocksHeld == 0
+	})
+	v := h.check(tc.t, tc.appliedLog)
+	terms := map[uint64]bool{}
+	for _, p := range tc.appliedLog.entries {
+		terms[p.term] = true
+	}
+	faults := 0
+	for _, n := range nem.faultCounts {
+		faults += n
+	}
+	tc.t.Logf(
+		"%d calls (%d failed, %d unknown), %d holds, %d reads, %d handovers, %d expiries, %d terms, %d snapshots loaded, %d entries ignored, %d faults: %v",
+		len(h.calls), v.failed, v.unknown, h.grantedHolds, len(h.reads), v.handovers, v.expiries, len(terms), tc.restores,
+		v.replay.ignored, faults, nem.faultCounts)
+	long := int(length.Seconds())
+	if len(h.calls) < 5*long || len(h.reads) < long/3 || h.grantedHolds < long/10 || v.handovers < long/4 ||
+		v.expiries < long/10 || len(terms) < 2+long/20 || tc.restores < 1 || faults < long/4 {
+		tc.t.Error("too little happened for this to tell anything")
+	}
+}
+
+// nemesis injects one fault at a time. It never disrupts a quorum for long.
+type nemesis struct {
+	cluster     *testCluster
+	rng         *rand.Rand
+	faultCounts map[string]int
+}
+
+func (f *nemesis) run(until time.Time) {
+	for time.Now().Before(until) {
+		time.Sleep(time.Duration(200+f.rng.IntN(800)) * time.Millisecond)
+		name := f.injectFault()
+		f.faultCounts[name]++
+		time.Sleep(time.Duration(100+f.rng.IntN(2500)) * time.Millisecond)
+		f.heal()
+	}
+}
+
+// heal undoes all injected faults.
+func (f *nemesis) heal() {
+	f.cluster.net.HealAll()
+	if f.cluster.brokenLink {
+		f.cluster.net.Partition(f.cluster.hosts[0].name, f.cluster.hosts[1].name)
+	}
+	for _, a := range f.cluster.hosts {
+		a.clock.thaw()
+		for _, b := range f.cluster.hosts {
+			f.cluster.net.Delay(a.name, b.name, 0)
+		}
+		if a.runningNode() == nil {
+			a.start()
+		}
+	}
+}
+
+func (f *nemesis) randomHost() *testHost { return f.cluster.hosts[f.rng.IntN(len(f.cluster.hosts))] }
+
+// leaderOrRandomHost returns the Raft leader, or a random host if there is none.
+func (f *nemesis) leaderOrRandomHost() *testHost {
+	if l := f.cluster.leader(); l != nil {
+		return l
+	}
+	return f.randomHost()
+}
+
+func (f *nemesis) injectFault() string {
+	tc, leader := f.cluster, f.leaderOrRandomHost()
+	switch f.rng.IntN(12) {
+	case 0:
+		tc.isolate(leader)
+		return "leader cut off"
+	case 1:
+		tc.isolate(f.randomHost())
+		return "node cut off"
+	case 2: // the leader can send but not receive
+		for _, o := range tc.otherHostNames(leader) {
+			tc.net.Cut(o, leader.name)
+		}
+		return "leader deaf"
+	case 3:
+		for _, o := range tc.otherHostNames(leader) {
+			tc.net.Cut(leader.name, o)
+		}
+		return "leader dumb"
+	case 4:
+		a := f.randomHost()
+		for _, b := range tc.otherHostNames(a) {
+			d := time.Duration(f.rng.IntN(120)) * time.Millisecond
+			tc.net.Delay(a.name, b, d)
+			tc.net.Delay(b, a.name, d/2)
+		}
+		return "slow links"
+	case 5:
+		for _, a := range tc.hosts {
+			for _, b := range tc.otherHostNames(a) {
+				tc.net.ResetConns(a.name, b)
+			}
+		}
+		return "connections reset"
+	case 6:
+		f.randomHost().stop()
+		return "stopped"
+	case 7:
+		f.randomHost().crash()
+		return "power lost"
+	case 8:
+		leader.crash()
+		return "leader's power lost"
+	case 9:
+		leader.kill()
+		return "leader killed"
+	case 10:
+		if n := leader.runningNode(); n.replica.Instance() != nil && n.replica.Instance().IsRaftLeader() {
+			n.replica.Instance().Raft.LeadershipTransfer()
+		}
+		return "leadership moved"
+	default:
+		if tc.leader() == nil {
+			return "nothing"
+		}
+		leader.clock.freeze()
+		return "leader stalled"
+	}
+}

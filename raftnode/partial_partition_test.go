@@ -1,0 +1,278 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// rerouteTimeout is how long requests may take after a link to the Raft leader fails.
+const rerouteTimeout = 6 * time.Second
+
+// partitionFromLeader cuts the link between a node and the Raft leader, like a firewall that drops packets.
+func (tc *testCluster) partitionFromLeader(h *testHost) (leader *testHost) {
+	leader = tc.leader()
+	tc.net.Partition(h.name, leader.name)
+	return leader
+}
+
+// All requests of a partitioned voter or proxy are relayed through another member, and its clients keep what they
+// held before.
+func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
+	for _, role := range []Role{Voter, Proxy} {
+		t.Run(string(role), func(t *testing.T) {
+			runClusterWithProxies(t, func(tc *testCluster, proxy, _ *testHost) {
+				victim := proxy
+				if role == Voter {
+					victim = tc.hostWithRole(Voter)
+				}
+				lock := tc.mustOpenHold(victim, lockCommand("l", "holder", 10*time.Second, 1), -1)
+				chief := tc.mustOpenHold(victim, candidateCommand("e", "chief", 10*time.Second, 1), -1)
+				token := tc.awaitHoldState(lock, lease.Holding, time.Second, "a free lock").Token
+				tc.awaitHoldState(chief, lease.Holding, time.Second, "a free election")
+				tc.mustAcquire(victim, lockCommand("m", "renews", 10*time.Second, 1))
+				next := victim.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 2), time.Hour)
+				tc.sleep(time.Second)
+
+				leader, term := tc.partitionFromLeader(victim), tc.highestTerm()
+				cut := time.Now()
+				out, err := victim.runningNode().Do(timeoutCtx(20*time.Second), lockCommand("n", "new", time.Minute, 1))
+				took := time.Since(cut)
+				if err != nil || out.Code != lease.OK || took > rerouteTimeout {
+					t.Errorf("granted after %v: %+v %v", took, out, err)
+				}
+				t.Logf("granted after %v", took)
+				for range 30 {
+					tc.sleep(time.Second)
+					tc.mustRenew(victim, "m", "renews")
+					if now := lock.State(); now.ClaimState != lease.Holding || now.Token != token || now.ValidFor < 2*time.Second {
+						t.Fatalf("the lock from before: %+v", now)
+					}
+					if _, _, yes := victim.runningNode().IsLeader("e"); !yes {
+						t.Fatal("its candidate does not lead any more")
+					}
+				}
+				if tc.leader() != leader || tc.highestTerm() != term {
+					t.Error("the sidecar has brought about an election")
+				}
+				for _, h := range tc.hosts {
+					says, want := h.runningNode().Status().Health, "mend the network between "+victim.name+" and "+leader.name
+					if !strings.Contains(says.Text(), want) {
+						t.Errorf("%s says: %s", h.name, says.Text())
+					}
+				}
+				lock.Close(disconnectWhileHolding)
+				if got := tc.wantGrant(next, time.Second, "the waiter from before"); got.Token <= token {
+					t.Errorf("token %d after %d", got.Token, token)
+				}
+
+				tc.net.HealAll()
+				tc.eventually(10*time.Second, "a direct connection", func() bool {
+					conn, err := victim.runningNode().forwarder.Conn()
+					return err == nil && conn.Via == ""
+				})
+				tc.mustRenew(victim, "m", "renews")
+			})
+		})
+	}
+}
+
+// During the partition, the relaying member fails, the Raft leader changes, and the partitioned node restarts.
+func TestPartialPartition_FurtherFaults_KeepsLocks(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
+		victim := tc.follower()
+		tc.partitionFromLeader(victim)
+		lock := tc.mustOpenHold(victim, lockCommand("l", "holder", 15*time.Second, 1), -1)
+		token := tc.awaitHoldState(lock, lease.Holding, rerouteTimeout, "a free lock").Token
+		through := func() *testHost {
+			conn, err := victim.runningNode().forwarder.Conn()
+			for _, h := range tc.hosts {
+				if err == nil && h.runningNode() != nil && h.runningNode().self.ID == conn.Via {
+					return h
+				}
+			}
+			return nil
+		}
+		check := func(after string) {
+			t.Helper()
+			for end := time.Now().Add(20 * time.Second); time.Now().Before(end); tc.sleep(100 * time.Millisecond) {
+				if now := lock.State(); now.ClaimState != lease.Holding || now.Token != token || now.ValidFor == 0 {
+					t.Fatalf("%s: %+v", after, now)
+				}
+			}
+		}
+		for _, end := range []func(*testHost){(*testHost).stop, (*testHost).crash, (*testHost).kill} {
+			h := through()
+			if h == nil {
+				t.Fatal("there is no connection through a member")
+			}
+			end(h)
+			check("its relay has ended")
+			h.start()
+			tc.awaitReady()
+		}
+		tc.transferLeadership()
+		check("another member leads")
+		tc.net.HealAll()
+		tc.partitionFromLeader(victim)
+		tc.leader().crash()
+		check("the leader that it does not reach has crashed")
+
+		tc.partitionFromLeader(victim)
+		victim.crash()
+		victim.start()
+		begun := time.Now()
+		tc.eventually(rerouteTimeout, "it can grant", func() bool { return victim.runningNode().hasCaughtUp() })
+		tc.mustAcquire(victim, lockCommand("m", "new", time.Minute, 1))
+		t.Logf("granted %v after its own start", time.Since(begun))
+	})
+}
+
+// The cases include a firewall that refuses connections to the Raft leader.
+func TestPartialPartition_Asymmetric_KeepsServing(t *testing.T) {
+	for what, fault := range map[string]func(tc *testCluster, victim, leader string){
+		"to the leader":   func(tc *testCluster, victim, leader string) { tc.net.Cut(victim, leader) },
+		"from the leader": func(tc *testCluster, victim, leader string) { tc.net.Cut(leader, victim) },
+		"refused": func(tc *testCluster, victim, leader string) {
+			tc.net.Refuse(victim, leader)
+			tc.net.ResetConns(victim, leader)
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			relayed := relayCounter{requests: new(atomic.Int64)}
+			runCluster(t, 3, func(tc *testCluster) {
+				victim, leader, term := tc.follower(), tc.leader(), tc.highestTerm()
+				fault(tc, victim.name, leader.name)
+				cut := time.Now()
+				for i := range 10 {
+					who := fmt.Sprintf("h%d", i)
+					out, err := victim.runningNode().Do(timeoutCtx(rerouteTimeout), lockCommand(who, who, time.Minute, 1))
+					if err != nil || out.Code != lease.OK {
+						t.Fatalf("%d, after %v: %+v %v", i, time.Since(cut), out, err)
+					}
+					tc.sleep(time.Second)
+				}
+				if tc.leader() != leader || tc.highestTerm() != term {
+					t.Error("the sidecar has brought about an election")
+				}
+				if n := relayed.requests.Load(); what == "refused" && n > 0 { // the leader has opened a reverse connection
+					t.Errorf("%d requests went through another member", n)
+				}
+			}, func(tc *testCluster) { tc.configureDeps = func(d *Deps) { d.Recorder = relayed } })
+		})
+	}
+}
+
+// relayCounter counts the requests that were relayed through another member.
+type relayCounter struct {
+	nopRecorder
+	requests *atomic.Int64
+}
+
+func (r relayCounter) Relayed() { r.requests.Add(1) }
+
+// Several short faults must not be mistaken for one long fault.
+func TestPartialPartition_Transient_DoesNotRelay(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		victim, leader := tc.follower(), tc.leader()
+		for i := range 3 {
+			tc.net.Refuse(victim.name, leader.name)
+			tc.net.ResetConns(victim.name, leader.name)
+			tc.sleep(300 * time.Millisecond)
+			tc.net.HealAll()
+			tc.sleep(time.Second)
+			if conn, err := victim.runningNode().forwarder.Conn(); err != nil || conn.Via != "" {
+				t.Fatalf("after fault %d: connected through %q, %v", i+1, tc.leader().runningNode().peers.NameOf(conn.Via), err)
+			}
+			tc.sleep(time.Minute)
+		}
+	})
+}
+
+// This test reads events from a member that replication cannot reach.
+func TestPartialPartition_EventStream_Continues(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		victim := tc.follower()
+		r := &eventStreamReader{cluster: tc, from: victim}
+		ctx, stop := context.WithCancel(context.Background())
+		done := make(chan struct{})
+		go func() { defer close(done); r.run(ctx) }()
+		tc.sleep(time.Second)
+		tc.partitionFromLeader(victim)
+		for _, owner := range []string{"first", "second"} {
+			tc.sleep(rerouteTimeout)
+			tc.mustAcquire(victim, lockCommand(owner, owner, time.Hour, 1))
+			tc.eventually(25*time.Second, "the event of "+owner, func() bool { return r.sawGrant(owner) })
+		}
+		stop()
+		<-done
+		if r.states != 1 {
+			t.Errorf("the stream began %d times", r.states)
+		}
+	}, func(tc *testCluster) { tc.servesAPI = true })
+}
+
+// A proxy that is partitioned from the Raft leader must not become a member, because replication could not reach it.
+func TestPartialPartition_Proxy_IsNotPromoted(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 1, 1)
+		proxy := tc.hostWithRole(Proxy)
+		tc.partitionFromLeader(proxy)
+		tc.sleep(rerouteTimeout)
+		tc.hostWithRole(NonVoter).crash()
+		for range 20 {
+			tc.sleep(time.Second)
+			if role := tc.roles()[proxy.name]; role != Proxy {
+				t.Fatalf("it is a %s", role)
+			}
+		}
+		tc.net.HealAll()
+		tc.eventually(20*time.Second, "it takes the place of the spare", func() bool { return tc.roles()[proxy.name] == NonVoter })
+	}, withThreeVoters(1))
+}
+
+// The Raft leader's port stops accepting connections, and then all other nodes restart.
+func TestPartialPartition_LeaderPortClosed_AllServe(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		proxy := tc.joinNode("agent", func(c *Config) { c.Proxy = true })
+		leader, term := tc.leader(), tc.highestTerm()
+		for _, name := range tc.otherHostNames(leader) {
+			tc.net.Refuse(name, leader.name)
+		}
+		names := func() bool {
+			for _, h := range tc.hosts {
+				if !strings.Contains(strings.Join(h.runningNode().Status().Health.Notes, "\n"), leader.name+" takes no new connections from ") {
+					return false
+				}
+			}
+			return true
+		}
+		tc.eventually(90*time.Second, "all name the closed port, though all connections are open", names)
+		for _, h := range slices.Clone(tc.hosts) {
+			if h == leader {
+				continue
+			}
+			h.stop()
+			h.start()
+			begun := time.Now()
+			tc.eventually(rerouteTimeout, h.name+" can grant", func() bool { return h.runningNode().hasCaughtUp() })
+			tc.mustAcquire(h, lockCommand(h.name, h.name, time.Minute, 1))
+			t.Logf("%s granted %v after its start", h.name, time.Since(begun))
+		}
+		if conn, err := proxy.runningNode().forwarder.Conn(); err != nil || conn.Via == "" {
+			t.Errorf("the agent goes through no member: %v", err)
+		}
+		if tc.leader() != leader || tc.highestTerm() != term {
+			t.Error("there was an election")
+		}
+		tc.eventually(20*time.Second, "all name the closed port", names)
+		tc.net.HealAll()
+		tc.eventually(20*time.Second, "nobody names an open port", func() bool { return !names() })
+	})
+}

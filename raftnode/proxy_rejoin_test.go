@@ -1,0 +1,119 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// testProxyOfLostCluster tests two proxies, one of which has a hold, whose cluster is lost. The loseCluster function
+// destroys the three members and starts a new cluster. If announced is true, the new cluster declares that it
+// replaces the old one, so the proxy does not have to infer that.
+func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *testCluster, members []*testHost)) {
+	runCluster(t, 5, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 0, 2)
+		proxy := tc.hostWithRole(Proxy)
+		var members, proxies []*testHost
+		roles := tc.roles()
+		for _, h := range tc.hosts {
+			if roles[h.name] == Proxy {
+				proxies = append(proxies, h)
+			} else {
+				members = append(members, h)
+			}
+		}
+		hold, out, err := proxy.runningNode().Hold(timeoutCtx(time.Minute), lockCommand("a", "held", time.Minute, 1), 0)
+		if err != nil || hold == nil {
+			t.Fatalf("%+v, %v", out, err)
+		}
+		defer hold.Close(locks.CloseOptions{Release: true})
+		old := proxy.runningNode().self.Cluster()
+		// Send many commands and leave one in flight. The new cluster may assign their session number to another
+		// node.
+		for i := range 100 {
+			tc.mustAcquire(proxy, lockCommand(fmt.Sprint("one-of-many-", i), fmt.Sprint("many-", i), time.Minute, 1))
+		}
+		waits, hangUp := context.WithCancel(context.Background())
+		waiting := proxy.acquireAsync(waits, lockCommand("a", "waits", time.Minute, 1), time.Hour)
+		tc.awaitQueueLength("a", 1)
+		defer func() { hangUp(); <-waiting }()
+		loseCluster(tc, members)
+		took := tc.eventually(40*time.Second, "the hold is lost", func() bool { return hold.State().Lost == locks.ClusterReplaced })
+		if announced && took > 5*time.Second {
+			t.Errorf("lost after %v", took)
+		}
+		for _, h := range proxies {
+			tc.eventually(20*time.Second, h.name+" is of the other group", func() bool {
+				st := h.runningNode().Status()
+				return st.ClusterID != old && st.Leader != nil
+			})
+		}
+		again, err := proxy.runningNode().Do(timeoutCtx(10*time.Second), lockCommand("b", "new", time.Minute, 1))
+		if err != nil || again.State != lease.Holding || again.Token <= out.Token {
+			t.Errorf("%+v after %d, %v", again, out.Token, err)
+		}
+		for i := range 50 {
+			for _, h := range members {
+				if h.runningNode() != nil {
+					tc.mustAcquire(h, lockCommand(fmt.Sprint("after-", i, h.name), fmt.Sprint("after-", i, h.name), time.Minute, 1))
+				}
+			}
+		}
+		if m := proxy.runningNode().dir.Membership(); m.ClusterID == old || m.ClusterID != proxy.runningNode().self.Cluster() {
+			t.Errorf("written down: %+v", m)
+		}
+	}, withThreeVoters(0), withClusterName("web"))
+}
+
+// After a recovery, proxies join the new cluster on their own and notify the holders.
+func TestProxy_ClusterRecovered_JoinsNewCluster(t *testing.T) {
+	testProxyOfLostCluster(t, true, func(tc *testCluster, members []*testHost) {
+		for _, h := range members {
+			h.crash()
+		}
+		tc.sleep(splitbrain.GracePeriod) // an operator would take longer to recover
+		members[0].mustRecover()
+		members[0].start()
+	})
+}
+
+// All disks are lost, and a new cluster is bootstrapped at the addresses of the old one.
+func TestProxy_ClusterRecreated_JoinsNewCluster(t *testing.T) {
+	testProxyOfLostCluster(t, false, func(tc *testCluster, members []*testHost) {
+		for _, h := range members {
+			h.crash()
+			if err := os.RemoveAll(h.dir); err != nil {
+				t.Fatal(err)
+			}
+		}
+		tc.appliedLog = newAppliedLog(tc.t) // a new log starts here
+		// A fresh node does not bootstrap while it knows of an old cluster, and a proxy that is looking for its
+		// members announces one. The new cluster is therefore bootstrapped while the proxies are partitioned.
+		for _, h := range tc.hosts {
+			if !slices.Contains(members, h) {
+				tc.isolate(h)
+			}
+		}
+		var join []string
+		for _, h := range members {
+			join = append(join, h.addr())
+		}
+		for _, h := range members {
+			also := h.configure
+			h.configure = func(c *Config) { also(c); c.Join = join }
+			h.start()
+		}
+		tc.eventually(20*time.Second, "a new group", func() bool { return tc.leader() != nil })
+		for _, h := range members {
+			tc.mustAcquire(h, lockCommand("first-of-"+h.name, "first-of-"+h.name, time.Minute, 1))
+		}
+		tc.net.HealAll()
+	})
+}

@@ -1,0 +1,275 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// runClusterWithProxies runs f in a cluster of three voters and two proxies.
+func runClusterWithProxies(t *testing.T, f func(tc *testCluster, proxy, other *testHost), options ...func(*testCluster)) {
+	t.Helper()
+	runCluster(t, 5, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 0, 2)
+		var agents []*testHost
+		for _, h := range tc.hosts {
+			if h.runningNode().replica.Instance() == nil {
+				agents = append(agents, h)
+			}
+		}
+		f(tc, agents[0], agents[1])
+	}, append(options, withThreeVoters(0))...)
+}
+
+func (tc *testCluster) mustSubmit(h *testHost, c lease.Command) locks.TimedResult {
+	tc.t.Helper()
+	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), c)
+	if err != nil {
+		tc.t.Fatalf("%s: %+v: %v", h.name, c.Op, err)
+	}
+	return out
+}
+
+func (tc *testCluster) mustQuery(h *testHost, q lease.Query) lease.QueryResult {
+	tc.t.Helper()
+	a, _, err := h.runningNode().Query(timeoutCtx(5*time.Second), q, locks.Linearizable)
+	if err != nil {
+		tc.t.Fatalf("%s: %+v: %v", h.name, q, err)
+	}
+	return a
+}
+
+func TestProxy_Waiter_IsGrantedPromptly(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		for i, pair := range [][2]*testHost{{proxy, other}, {proxy, tc.leader()}, {tc.hostWithRole(Voter), proxy}, {proxy, proxy}} {
+			name := fmt.Sprintf("l%d", i)
+			tc.mustAcquire(pair[0], lockCommand(name, "holder"+name, time.Minute, 1))
+			first := pair[1].acquireAsync(context.Background(), lockCommand(name, "first"+name, time.Minute, 2), time.Minute)
+			tc.awaitQueueLength(name, 1)
+			ctx, hangUp := context.WithCancel(context.Background())
+			second := pair[1].acquireAsync(ctx, lockCommand(name, "second"+name, time.Minute, 3), time.Minute)
+			tc.awaitQueueLength(name, 2)
+			if i%2 == 1 {
+				tc.transferLeadership()
+				tc.sleep(time.Second)
+			}
+			tc.mustRelease(pair[0], name, "holder"+name)
+			released := time.Now()
+			if out := tc.wantGrant(first, time.Second, "a waiter"); time.Since(released) > 100*time.Millisecond ||
+				out.ValidFor < 59*time.Second {
+				t.Errorf("answered after %v, for %v", time.Since(released), out.ValidFor)
+			}
+			hangUp()
+			<-second
+			tc.awaitQueueLength(name, 0)
+			third := pair[1].acquireAsync(context.Background(), lockCommand(name, "third"+name, time.Minute, 4), time.Second)
+			if a := <-third; a.err != nil || a.out.Code != lease.WaitTimeout {
+				t.Errorf("its wait is over: %+v %v", a.out, a.err)
+			}
+		}
+	})
+}
+
+func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		first := tc.mustOpenHold(other, lockCommand("l", "first", 5*time.Second, 1), -1)
+		second := tc.mustOpenHold(proxy, lockCommand("l", "second", 5*time.Second, 2), -1)
+		third := tc.mustOpenHold(proxy, lockCommand("l", "third", 5*time.Second, 3), -1)
+		tc.eventually(5*time.Second, "the positions", func() bool {
+			return second.State().Position == 1 &&
+				third.State().Position == 2
+		})
+		tc.sleep(30 * time.Second)
+		if now := first.State(); now.ClaimState != lease.Holding || now.ValidFor < 2*time.Second {
+			t.Errorf("%+v", now)
+		}
+		first.Close(disconnectWhileHolding)
+		now := tc.awaitHoldState(second, lease.Holding, 200*time.Millisecond, "its turn")
+		if now.ValidFor < 4*time.Second {
+			t.Errorf("%+v", now)
+		}
+		// A forced release through any node notifies the holder immediately, and the next waiter is granted.
+		force := lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "l", Token: now.Token, Message: "stuck"}
+		if out := tc.mustSubmit(other, force); out.Code != lease.OK {
+			t.Fatalf("%+v", out)
+		}
+		if now := tc.awaitHoldState(second, lease.Absent, 200*time.Millisecond, "the news"); now.Lost != "forced" ||
+			now.Message != "stuck" {
+			t.Errorf("%+v", now)
+		}
+		second.Close(disconnectWhileHolding)
+		tc.awaitHoldState(third, lease.Holding, 6*time.Second, "the next")
+
+		// After a partition, the hold is in jeopardy and is lost before the lock can be granted again.
+		next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 5), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		tc.isolate(proxy)
+		tc.eventually(5*time.Second, "doubt", func() bool { return third.State().RenewErr != lease.OK })
+		if now := tc.awaitHoldState(third, lease.Absent, 6*time.Second, "its deadline"); now.Lost != "expired" {
+			t.Errorf("%+v", now)
+		}
+		select {
+		case <-next:
+			t.Error("the next was granted before the holder knew")
+		default:
+		}
+		tc.wantGrant(next, 2*time.Second, "the next")
+		tc.net.HealAll()
+		third.Close(disconnectWhileHolding)
+	})
+}
+
+func TestProxy_ServesElections(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		leads := func(h *testHost) bool { _, _, yes := h.runningNode().IsLeader("e"); return yes }
+		tc.mustAcquire(proxy, candidateCommand("e", "chief", 30*time.Second, 1))
+		standby := candidateCommand("e", "standby", 30*time.Second, 2)
+		standby.Wait = true
+		if out := tc.mustSubmit(other, standby); out.State != lease.Waiting {
+			t.Fatalf("%+v", out)
+		}
+		if !leads(proxy) || leads(other) {
+			t.Errorf("the chief's sidecar says %v, the other %v", leads(proxy), leads(other))
+		}
+		// A blocking renewal returns when the standby becomes the leader.
+		back := make(chan acquireResult, 1)
+		go func() {
+			renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "e", Lease: leaseIDFor("standby"), Value: "v",
+				Fields: lease.FieldValue}
+			out, err := other.runningNode().RenewUntilChange(timeoutCtx(time.Minute), renew, 30*time.Second)
+			back <- acquireResult{out, err, time.Now()}
+		}()
+		tc.sleep(5 * time.Second)
+		tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e", Lease: leaseIDFor("chief")})
+		resigned := time.Now()
+		a := <-back
+		if a.err != nil || a.out.State != lease.Holding || a.returnedAt.Sub(resigned) > 200*time.Millisecond ||
+			a.out.Value != "v" {
+			t.Errorf("after %v: %+v %v", a.returnedAt.Sub(resigned), a.out, a.err)
+		}
+		tc.eventually(200*time.Millisecond-time.Since(resigned), "the news of a resignation through another sidecar",
+			func() bool { return !leads(proxy) })
+		if !leads(other) {
+			t.Error("the new chief's sidecar says no")
+		}
+		// Changing the value does not affect leadership, but a forced release revokes it immediately.
+		renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "e", Lease: leaseIDFor("standby"), Value: "w",
+			Fields: lease.FieldValue}
+		if out := tc.mustSubmit(tc.leader(), renew); out.Code != lease.OK {
+			t.Fatalf("%+v", out)
+		}
+		tc.sleep(time.Second)
+		if !leads(other) {
+			t.Error("a new value ended it")
+		}
+		tc.transferLeadership()
+		tc.sleep(3 * time.Second)
+		if !leads(other) {
+			t.Error("a new Raft leader ended it")
+		}
+		tc.mustSubmit(proxy, lease.Command{Op: lease.OpForceRelease, Space: lease.Elections, Name: "e", Token: a.out.Token,
+			Message: "stuck"})
+		tc.eventually(200*time.Millisecond, "the news of a forced release through another sidecar",
+			func() bool { return !leads(other) })
+	})
+}
+
+func TestProxy_ServesExplicitLeases(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		id := leaseIDFor("explicit")
+		tc.mustSubmit(proxy, lease.Command{Op: lease.OpCreateLease, Lease: id, Owner: "o", TTL: 10 * time.Second})
+		for _, name := range []string{"a", "b"} {
+			if out := tc.mustSubmit(other, lockCommand(name, "explicit", 10*time.Second, 1)); out.State != lease.Holding {
+				t.Fatalf("%+v", out)
+			}
+		}
+		tc.mustAcquire(proxy, lockCommand("c", "holder", time.Hour, 1))
+		waits := other.acquireAsync(context.Background(), lockCommand("c", "explicit", 10*time.Second, 2), time.Hour)
+		tc.awaitQueueLength("c", 1)
+		for range 5 { // the caller renews the lease, even while it waits
+			tc.sleep(4 * time.Second)
+			if out := tc.mustSubmit(proxy, lease.Command{Op: lease.OpRenewLease, Lease: id}); out.Code != lease.OK ||
+				len(out.Claims) != 3 {
+				t.Fatalf("%+v", out)
+			}
+		}
+		tc.mustRelease(other, "c", "holder")
+		tc.wantGrant(waits, time.Second, "the explicit lease")
+		if a := tc.mustQuery(other, lease.Query{Kind: lease.QueryLease, Lease: id}); a.Lease == nil || len(a.Lease.Claims) != 3 ||
+			!a.Lease.Explicit {
+			t.Errorf("%+v", a)
+		}
+		if out := tc.mustSubmit(other, lease.Command{Op: lease.OpRevokeLease, Lease: id}); out.Code != lease.OK {
+			t.Errorf("%+v", out)
+		}
+		if a := tc.mustQuery(proxy, lease.Query{Kind: lease.QueryLease, Lease: id}); a.Code != lease.LeaseEnded ||
+			a.Lease.Reason != lease.Released {
+			t.Errorf("%+v", a)
+		}
+	})
+}
+
+func TestProxy_ServesQueries(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		for i := range 5 {
+			tc.mustAcquire(other, lockCommand(fmt.Sprintf("app.%d", i), fmt.Sprintf("holder%d", i), time.Hour, 1))
+		}
+		out := tc.mustAcquire(other, lockCommand("l", "holder", time.Hour, 1))
+		q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l", Token: out.Token}
+		if a := tc.mustQuery(proxy, q); a.Code != lease.OK || a.Info.HolderCount != 1 {
+			t.Errorf("%+v", a)
+		}
+		if a := tc.mustQuery(proxy, lease.Query{Kind: lease.QueryList, Space: lease.Locks, Prefix: "app.", Limit: 3}); len(
+			a.Infos) != 3 || a.Next != "app.2" {
+			t.Errorf("%+v", a)
+		}
+		polled := make(chan lease.QueryResult, 1)
+		index := tc.lockInfo("l").Index
+		go func() {
+			a, _, err := proxy.runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index, 30*time.Second)
+			if err != nil {
+				t.Error(err)
+			}
+			polled <- a
+		}()
+		tc.sleep(time.Second)
+		tc.transferLeadership()
+		tc.sleep(time.Second)
+		changed := time.Now()
+		tc.mustRelease(tc.leader(), "l", "holder")
+		if a := <-polled; time.Since(changed) > 200*time.Millisecond || a.Code != lease.StaleToken || a.Info.Index <= index {
+			t.Errorf("answered after %v: %+v", time.Since(changed), a)
+		}
+		a := tc.mustQuery(proxy, lease.Query{Kind: lease.QueryHistory, Space: lease.Locks, Name: "l"})
+		if len(a.History) != 2 || a.History[1].Kind != lease.EventReleased || a.History[0].Via != other.name {
+			t.Errorf("%+v", a.History)
+		}
+		if _, _, err := proxy.runningNode().BlockingQuery(timeoutCtx(time.Second), q, locks.Local, 0, time.Second); errorCode(err) != NotReady {
+			t.Errorf("a local read: %v", err)
+		}
+		if err := proxy.runningNode().Confirm(timeoutCtx(time.Second)); err != nil {
+			t.Errorf("is there a Raft leader? %v", err)
+		}
+	})
+}
+
+// The minimum TTL that an administrator may set depends on the timing of the voters.
+func TestMinTTL_ProxyWithOtherTiming_UsesLeaderValue(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		proxy := tc.hosts[3]
+		if got, own := proxy.runningNode().MinTTL(), proxy.runningNode().cfg.Timing.MinTTL; got != time.Second || own == got {
+			t.Errorf("the shortest TTL is %v; its own would be %v", got, own)
+		}
+	}, withThreeVoters(0), func(tc *testCluster) {
+		all := tc.configure
+		tc.configure = func(c *Config) {
+			if all(c); c.Name == "n4" {
+				c.Proxy, c.Timing = true, WAN
+			}
+		}
+	})
+}

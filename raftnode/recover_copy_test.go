@@ -1,0 +1,164 @@
+package raftnode
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
+	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+)
+
+// newEmptyCluster returns a test cluster without hosts on the same network.
+func (tc *testCluster) newEmptyCluster() *testCluster {
+	return &testCluster{t: tc.t, net: tc.net, root: tc.root, timing: tc.timing, appliedLog: newAppliedLog(tc.t)}
+}
+
+// copyDisk copies the data directory of a host, which may be running, and returns the path of the
+// copy.
+func (tc *testCluster) copyDisk(h *testHost, name string) string {
+	tc.t.Helper()
+	dir := filepath.Join(tc.root, name)
+	synctest.Wait()
+	if err := copyDir(h.dir, dir); err != nil {
+		tc.t.Fatal(err)
+	}
+	os.Remove(filepath.Join(dir, "lock"))
+	return dir
+}
+
+// cloneToTestMachine copies the data directory of a running node to a test machine whose address the cluster knows.
+func (tc *testCluster) cloneToTestMachine(h *testHost) *testHost {
+	tc.t.Helper()
+	dir := tc.copyDisk(h, "copy")
+	return &testHost{cluster: tc.newEmptyCluster(), name: "n9", clock: newSkewedClock(1), dir: dir, fatalErrs: make(chan error, 1),
+		configure: func(c *Config) {
+			c.ClusterSize, c.Voters, c.Join = 1, 1, nil
+		}}
+}
+
+// addTestMachineToJoinList restarts all nodes so that they also look for peers at the test machine's address.
+func (tc *testCluster) addTestMachineToJoinList() {
+	for _, h := range tc.hosts {
+		h.stop()
+		also := h.configure
+		h.configure = func(c *Config) {
+			if also != nil {
+				also(c)
+			}
+			c.Join = append(c.Join, "n9:5626")
+		}
+		h.start()
+		tc.awaitReady()
+	}
+}
+
+// An operator recovers a member's own directory by mistake, while the others have a leader.
+func TestRecover_MemberOfHealthyCluster_Exits(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
+		h.stop()
+		if _, err := Recover(h.dir, "test", confirmRecovery); err != nil {
+			t.Fatal(err)
+		}
+		h.fatalErrs = make(chan error, 1)
+		h.start()
+		if err := <-h.fatalErrs; !strings.Contains(err.Error(), "has a Raft leader") {
+			t.Errorf("it ends with: %v", err)
+		}
+		h.stop()
+		tc.sleep(30 * time.Second)
+		tc.mustAcquire(tc.leader(), lockCommand("a", "first", time.Hour, 1))
+	})
+}
+
+// startRecoveredCopy returns a test machine that serves from a recovered copy of a node's data directory while
+// partitioned from the cluster.
+func (tc *testCluster) startRecoveredCopy(h *testHost) *testHost {
+	tc.t.Helper()
+	clone := tc.cloneToTestMachine(h)
+	if _, err := Recover(clone.dir, "test", confirmRecovery); err != nil {
+		tc.t.Fatal(err)
+	}
+	tc.isolate(clone)
+	clone.start()
+	tc.eventually(10*time.Second, "the copy serves", func() bool { return clone.runningNode().replica.Leading() != nil })
+	clone.cluster.mustAcquire(clone, lockCommand("a", "tester", time.Hour, 1))
+	return clone
+}
+
+// A copy has been serving on a test machine. Then the partition heals while the original node restarts. The test
+// keeps the copy running after its fatal error, as if it could not reach the original.
+func TestSplitBrain_RecoveredCopyReachesCluster_CopyExits(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 0, 1)
+		tc.addTestMachineToJoinList()
+		tc.awaitRoles(20*time.Second, 3, 0, 1)
+		proxy := tc.hostWithRole(Proxy)
+		cluster := proxy.runningNode().self.Cluster()
+		original := tc.hostWithRole(Voter)
+		clone := tc.startRecoveredCopy(original)
+		defer clone.stop()
+		original.stop()
+		tc.net.HealAll()
+		tc.sleep(membership.SearchInterval + time.Second)
+		original.start()
+		select {
+		case err := <-clone.fatalErrs:
+			if !strings.Contains(err.Error(), "has a Raft leader") ||
+				!strings.Contains(err.Error(), "Move the data directory away") {
+				t.Errorf("the copy ends with: %v", err)
+			}
+		case <-time.After(30 * time.Second):
+			t.Error("the copy goes on")
+		}
+		tc.sleep(30 * time.Second)   // a fatal error on any member fails the test
+		for _, h := range tc.hosts { // including the original, which the others know was alive
+			h.stop()
+			tc.sleep(30 * time.Second)
+			h.start()
+			tc.awaitReady()
+		}
+		tc.mustAcquire(tc.leader(), lockCommand("b", "second", time.Hour, 1))
+		if now := proxy.runningNode().self.Cluster(); now != cluster {
+			t.Errorf("the agent turned from cluster %s to %s", cluster, now)
+		}
+	}, withThreeVoters(0))
+}
+
+// The cluster discovers a copy of its former leader while it is electing a new leader and a member is starting.
+func TestSplitBrain_RecoveredCopyDuringElection_ClusterContinues(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.addTestMachineToJoinList()
+		clone := tc.startRecoveredCopy(tc.leader())
+		defer clone.stop()
+		tc.sleep(2 * splitbrain.GracePeriod)
+		starts := tc.follower()
+		for _, h := range tc.hosts {
+			tc.isolate(h)
+		}
+		starts.crash()
+		tc.eventually(10*time.Second, "nobody knows a Raft leader", func() bool {
+			return !slices.ContainsFunc(tc.hosts, func(h *testHost) bool {
+				if h == starts {
+					return false
+				}
+				_, leader := h.runningNode().replica.Instance().Raft.LeaderWithID()
+				return leader != ""
+			})
+		})
+		for _, h := range tc.hosts {
+			tc.net.Heal(h.name, clone.name)
+			tc.net.Heal(clone.name, h.name)
+		}
+		tc.sleep(2 * time.Second)
+		tc.net.HealAll()
+		starts.start()
+		tc.sleep(30 * time.Second) // a fatal error on any member fails the test
+		tc.mustAcquire(tc.leader(), lockCommand("b", "second", time.Hour, 1))
+	})
+}

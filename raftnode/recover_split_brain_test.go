@@ -1,0 +1,208 @@
+package raftnode
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/membership"
+	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
+)
+
+// A cluster lost two of its three nodes, was recovered, and has grown by two new nodes. Then the lost machines return
+// with their old disks. They are a quorum of the old cluster, but must not run it alongside the new one. Any node of
+// the new cluster notifies them that theirs was replaced, even while the recovered node is down.
+func TestSplitBrain_OldQuorumReturns_IsStopped(t *testing.T) {
+	for _, survivorUp := range []bool{true, false} {
+		t.Run(fmt.Sprint("survivor up ", survivorUp), func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				survivor, _ := tc.loseQuorum()
+				survivor.mustRecover()
+				survivor.start()
+				tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
+				old := tc.oldCluster(survivor)
+				tc.joinNode("n4", nil)
+				tc.joinNode("n5", nil)
+				tc.awaitRoles(30*time.Second, 3, 0, 0)
+				if !survivorUp {
+					survivor.stop()
+					tc.awaitNewLeader(survivor)
+				}
+				tc.mustAcquire(tc.hosts[3], lockCommand("a", "new", time.Hour, 1))
+				for _, h := range old.hosts {
+					h.start()
+				}
+				defer old.shutdown()
+				tc.sleep(time.Minute)
+				for _, h := range old.hosts {
+					select {
+					case err := <-h.fatalErrs:
+						t.Logf("%s ends: %v", h.name, err)
+						continue
+					default:
+						t.Errorf("%s goes on", h.name)
+					}
+					out, err := h.runningNode().Acquire(timeoutCtx(5*time.Second), lockCommand("a", "old", time.Hour, 1), 0)
+					if err == nil && out.State == lease.Holding {
+						t.Errorf("two groups: %s grants a lock that the recovered group has granted", h.name)
+					}
+				}
+			})
+		})
+	}
+}
+
+// recoverSurvivor permanently fails a quorum, recovers the remaining node, and returns it as the leader of the new
+// cluster.
+func (tc *testCluster) recoverSurvivor() *testHost {
+	tc.t.Helper()
+	survivor, _ := tc.loseQuorum()
+	survivor.mustRecover()
+	survivor.start()
+	tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
+	return survivor
+}
+
+// An old member is closed while it is checking whether the cluster that it discovered has replaced its own.
+func TestRecover_OldMemberClosedDuringCheck_DoesNotStartRaft(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		survivor := tc.recoverSurvivor()
+		old := tc.oldCluster(survivor)
+		defer old.shutdown()
+		var starts atomic.Int64
+		old.tune = func(*raft.Config) { starts.Add(1) }
+		old.hosts[0].start()
+		tc.sleep(3 * time.Second)
+		old.hosts[0].stop()
+		if n := starts.Load(); n != 0 {
+			t.Errorf("raft was started %d times", n)
+		}
+	})
+}
+
+// oldCluster returns all hosts except survivor as a separate test cluster on the same network. They are all down and
+// know the addresses of every node.
+func (tc *testCluster) oldCluster(survivor *testHost) *testCluster {
+	old := tc.newEmptyCluster()
+	for _, h := range tc.hosts {
+		if h == survivor {
+			continue
+		}
+		join := append(tc.otherHostNames(h), "n4", "n5")
+		old.hosts = append(old.hosts, &testHost{cluster: old, name: h.name, clock: newSkewedClock(1), dir: h.dir,
+			fatalErrs: make(chan error, 1), configure: func(c *Config) {
+				c.ClusterSize, c.Voters, c.Join = 3, 3, nil
+				for _, name := range join {
+					c.Join = append(c.Join, name+":5626")
+				}
+			}})
+	}
+	return old
+}
+
+// A member that joined after one recovery is later recovered itself. It still lists the first cluster as replaced.
+func TestRecover_LaterMember_ListsAllReplacedClusters(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		survivor, _ := tc.loseQuorum()
+		_, first := survivor.mustRecover()
+		survivor.start()
+		tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
+		tc.hosts = []*testHost{survivor}
+		tc.joinNode("n4", nil)
+		last := tc.joinNode("n5", nil)
+		tc.awaitRoles(30*time.Second, 3, 0, 0)
+		for _, h := range tc.hosts {
+			h.crash()
+		}
+		_, second := last.mustRecover()
+		last.start()
+		tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == last })
+		want := []string{second.Replaced, first.Replaced}
+		if got := last.runningNode().self.Replaced(); !slices.Equal(got, want) {
+			t.Errorf("it names %v, want %v", got, want)
+		}
+	})
+}
+
+// The lost quorum returns while partitioned from the recovered cluster, and elects a leader. When the partition
+// heals, the last node to respond is one that does not know about the recovery.
+func TestSplitBrain_PartitionHeals_OldClusterStops(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		survivor := tc.recoverSurvivor()
+		old := tc.oldCluster(survivor)
+		tc.hosts = []*testHost{survivor}
+		newcomer := tc.joinNode("n4", nil)
+		tc.joinNode("n5", nil)
+		tc.awaitRoles(30*time.Second, 3, 0, 0)
+		newcomer.runningNode().self.SetCluster(survivor.runningNode().self.Cluster(), nil)
+		for _, h := range old.hosts {
+			tc.net.Partition(h.name, tc.otherHostNames(nil)...)
+			tc.net.Delay(newcomer.name, h.name, 50*time.Millisecond)
+		}
+		for _, h := range old.hosts {
+			h.start()
+		}
+		defer old.shutdown()
+		tc.eventually(10*time.Second, "a Raft leader of the old group", func() bool { return old.leader() != nil })
+		tc.net.HealAll()
+		tc.sleep(time.Minute)
+		for _, h := range old.hosts {
+			select {
+			case <-h.fatalErrs:
+			default:
+				t.Errorf("%s goes on", h.name)
+			}
+		}
+	})
+}
+
+// A node has joined the cluster that replaced its own without learning about an earlier recovery.
+func TestJoin_ReplacedClustersUnknown_LearnsThem(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		survivor, _ := tc.loseQuorum()
+		_, done := survivor.mustRecover()
+		survivor.start()
+		tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
+		tc.hosts = []*testHost{survivor}
+		n := tc.joinNode("n4", nil).runningNode()
+		tc.awaitRoles(30*time.Second, 1, 0, 1)
+		tc.eventually(time.Second, "the newcomer has joined", n.self.Joined.Load)
+		if err := n.dir.UpdateMembership(func(m *store.Membership) { m.Replaced = nil }); err != nil {
+			t.Fatal(err)
+		}
+		n.self.SetCluster(n.self.Cluster(), nil)
+		tc.sleep(2 * time.Second)
+		if got := n.self.Replaced(); !slices.Equal(got, []string{done.Replaced}) {
+			t.Errorf("it names %v, want %v", got, done.Replaced)
+		}
+	})
+}
+
+// The old quorum elects a leader while partitioned from the recovered node, which is still a single-node cluster.
+// Then the partition heals.
+func TestSplitBrain_PartitionHeals_RecoveredNodeContinues(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		survivor := tc.recoverSurvivor()
+		old := tc.oldCluster(survivor)
+		tc.isolate(survivor)
+		for _, h := range old.hosts {
+			h.start()
+		}
+		defer old.shutdown()
+		tc.eventually(30*time.Second, "the old group has a leader", func() bool { return old.leader() != nil })
+		tc.sleep(time.Minute)
+		tc.net.HealAll()
+		tc.sleep(membership.SearchInterval + splitbrain.GracePeriod + time.Second) // the last node waits for the others to elect a leader
+		for _, h := range old.hosts {
+			if len(h.fatalErrs) == 0 {
+				t.Errorf("%s goes on", h.name)
+			}
+		}
+		tc.mustAcquire(survivor, lockCommand("a", "new", time.Hour, 1)) // it has not mistaken itself for a copy
+	})
+}

@@ -1,0 +1,137 @@
+package raftnode
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// rebootstrapOnEmptyDisks stops all hosts and bootstraps a new cluster on empty disks. It then stops the first host
+// and returns that host's old data directory.
+func (tc *testCluster) rebootstrapOnEmptyDisks() (old string) {
+	tc.t.Helper()
+	tc.mustAcquire(tc.leader(), lockCommand("nightly", "old", time.Hour, 1))
+	for _, h := range tc.hosts {
+		h.stop()
+	}
+	old = tc.hosts[0].dir
+	tc.appliedLog = newAppliedLog(tc.t) // a new log starts here
+	for _, h := range tc.hosts {
+		h.dir += "-anew"
+		h.start()
+	}
+	tc.awaitReady()
+	tc.hosts[0].stop()
+	return old
+}
+
+// A node gets its old disk back after the others have bootstrapped a new cluster. It must never report them as down,
+// because `sidelock recover` would then create a second cluster that grants the same locks.
+func TestStatus_OthersBootstrappedNewCluster_IsReported(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		restored := tc.hosts[0]
+		restored.dir = tc.rebootstrapOnEmptyDisks()
+		restored.start()
+		tc.sleep(startupGracePeriod)
+		for range 100 {
+			tc.sleep(300 * time.Millisecond)
+			report := restored.runningNode().Status().Health
+			if report.State != Unavailable || report.Message != "stopped: n2 and n3 run in another group" ||
+				!strings.Contains(report.Text(), "Do not run `sidelock recover`") || strings.Contains(report.Text(), "unreachable") {
+				t.Fatalf("it says %q", report.Text())
+			}
+		}
+	})
+}
+
+// The operator recovers the old disk anyway. The node must grant nothing while the other cluster is serving.
+func TestRecover_OtherClusterHasLeader_DoesNotStart(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		restored := tc.hosts[0]
+		restored.dir = tc.rebootstrapOnEmptyDisks()
+		restored.start()
+		tc.sleep(startupGracePeriod)
+		restored.stop()
+		if s, _ := restored.mustRecover(); s.OtherCluster != tc.hosts[1].runningNode().self.Cluster() {
+			t.Errorf("the operator was shown the other group %q", s.OtherCluster)
+		}
+		restored.fatalErrs = make(chan error, 1)
+		restored.start()
+		select {
+		case err := <-restored.fatalErrs:
+			if !strings.Contains(err.Error(), "another group") {
+				t.Errorf("it ends with: %v", err)
+			}
+		case <-time.After(20 * time.Second):
+			t.Fatalf("it says %+v", restored.runningNode().Status().Health)
+		}
+		restored.stop()
+		for _, h := range tc.hosts[1:] {
+			h.stop()
+		}
+		restored.fatalErrs = nil
+		restored.start() // the operator has chosen this cluster
+		tc.eventually(20*time.Second, "a group of one", func() bool { return tc.leader() == restored })
+		if tc.holderCount(restored, "nightly") != 1 {
+			t.Error("the old lock was lost")
+		}
+	})
+}
+
+// All disks are lost, and the nodes restart automatically. With --cluster-state existing, they wait for the operator.
+// Without it, they bootstrap a new cluster, which reports that it does not know about older locks.
+func TestDisksLost_All_StatusWarnsOfOlderLocks(t *testing.T) {
+	for existing, want := range map[bool]string{true: "start all with --cluster-state new",
+		false: "this group was formed"} {
+		t.Run(fmt.Sprintf("existing %v", existing), func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				for _, h := range tc.hosts {
+					h.crash()
+				}
+				tc.appliedLog = newAppliedLog(tc.t) // a new log starts here
+				for _, h := range tc.hosts {
+					h.dir += "-empty"
+					h.configure = func(c *Config) { c.JoinOnly = existing }
+					h.start()
+				}
+				tc.sleep(30 * time.Second)
+				for _, h := range tc.hosts {
+					st := h.runningNode().Status()
+					if report := strings.Join(append(st.Health.Notes, st.Health.Message), "; "); st.Ready == existing ||
+						!strings.Contains(report, want) {
+						t.Errorf("%s is ready: %v, and says %s", h.name, st.Ready, report)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A node is reinstalled and bootstraps its own cluster. It is not configured to find the others, but they look for
+// it.
+func TestSplitBrain_NodeBootstrapsAlone_BothReportSmallerCluster(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 0, 1)
+		lone := tc.hostWithRole(Proxy)
+		lone.stop()
+		tc.sleep(time.Second)
+		lone.dir += "-anew"
+		lone.cluster = tc.newEmptyCluster() // it has a separate log
+		lone.configure = func(c *Config) { c.ClusterSize, c.Voters, c.Join = 1, 1, nil }
+		lone.start()
+		for _, h := range tc.hosts {
+			tc.eventually(15*time.Second, h.name+" reports the other group", func() bool {
+				report := h.runningNode().Status().Health
+				return report.State == Degraded && report.Available && len(report.Causes) == 1 &&
+					strings.Contains(report.Causes[0], "Give up the smaller one, that of "+lone.name+": stop its sidecars, move")
+			})
+		}
+		lone.stop()
+		for _, h := range tc.hosts {
+			tc.eventually(30*time.Second, h.name+" forgets it", func() bool {
+				return h == lone || h.runningNode().Status().Health.State == Healthy
+			})
+		}
+	}, withThreeVoters(0))
+}

@@ -1,0 +1,91 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// TestFailover_LeaderKilled_AcquiresAreIdempotent kills the Raft leader during many acquire requests sent through a
+// follower. Acknowledged locks must be held, rejected ones must be free, and a retry must resolve an unknown outcome.
+func TestFailover_LeaderKilled_AcquiresAreIdempotent(t *testing.T) {
+	t.Parallel()
+	const total, killAt, clients = 200, 60, 8
+	g := chaos.Start(t, 3)
+	leader := g.Leader()
+	follower, third := g.Others(leader)[0], g.Others(leader)[1]
+	var mu sync.Mutex
+	next := 0
+	responses := make([]chaos.Answer, total)
+	middle := make(chan struct{})
+	var work sync.WaitGroup
+	for range clients {
+		work.Go(func() {
+			for {
+				mu.Lock()
+				i := next
+				next++
+				mu.Unlock()
+				if i == killAt {
+					close(middle)
+				}
+				if i >= total {
+					return
+				}
+				responses[i] = acquireOnce(follower, i)
+			}
+		})
+	}
+	<-middle
+	leader.Kill()
+	work.Wait()
+
+	counts := map[string]int{}
+	seen := map[uint64]int{}
+	for i, a := range responses {
+		name := fmt.Sprintf("/v1/locks/each-%d", i)
+		switch {
+		case a.Status == 201 || a.Status == 200:
+			counts["held"]++
+		case a.Status == 503:
+			counts["refused"]++
+			if s := third.Get(name).Want(t, 200); s.Body.State != "free" {
+				t.Errorf("refused, so nothing happened; but %s", s)
+			}
+			a = acquireOnce(third, i).Want(t, 201)
+		default:
+			counts["unknown"]++
+			a = acquireOnce(third, i)
+			if a.Status != 201 && a.Status != 200 {
+				t.Fatalf("an unknown outcome does not settle: %s", a)
+			}
+		}
+		if other, dup := seen[a.Body.Token]; dup {
+			t.Errorf("token %d was given to %d and %d", a.Body.Token, other, i)
+		}
+		seen[a.Body.Token] = i
+		wantHolder(t, third, fmt.Sprintf("each-%d", i), fmt.Sprint("c", i), a.Body.Token)
+		third.Get(holderPath(name, a.Body.Token)).Want(t, 200)
+		// Another retry has no further effect.
+		if again := acquireOnce(third, i).Want(t, 200); again.Body.Token != a.Body.Token {
+			t.Errorf("a repeat changed the token from %d: %s", a.Body.Token, again)
+		}
+	}
+	t.Logf("of %d acquires: %v", total, counts)
+	if counts["held"] < killAt {
+		t.Errorf("only %d of %d acquires succeeded", counts["held"], total)
+	}
+}
+
+func acquireOnce(n *chaos.Node, i int) chaos.Answer {
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	return n.Ask(ctx, "POST", fmt.Sprintf("/v1/locks/each-%d", i), "ttl", "10m", "owner", fmt.Sprint("c", i), "lease",
+		testLeaseID(i))
+}

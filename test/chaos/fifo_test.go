@@ -1,0 +1,379 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"context"
+	"fmt"
+	mathrand "math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+const fifoLockPath = "/v1/locks/line"
+
+// fifoWaiter is a client that queues for a lock, works briefly once it is granted, and then gives it up according to
+// its behavior. If its sidecar fails, it retries on another with the same lease.
+type fifoWaiter struct {
+	t              *testing.T
+	cluster        *chaos.Group
+	owner          string
+	lease          string
+	nodeIndex      int // the node that it currently uses
+	firstNodeIndex int // the node that it used first
+	rng            *mathrand.Rand
+
+	token      uint64    // nonzero once it has learned of its grant
+	notifiedAt time.Time // when it learned of its grant
+	abandoned  bool      // it disconnected before it was granted
+	endEvent   string    // the event expected when it gives up the lock
+}
+
+func (w *fifoWaiter) node() *chaos.Node { return w.cluster.Nodes[w.nodeIndex%len(w.cluster.Nodes)] }
+
+func (w *fifoWaiter) params(ttl time.Duration) []string {
+	return []string{"owner", w.owner, "lease", w.lease, "ttl", ttl.String()}
+}
+
+func (w *fifoWaiter) work(ctx context.Context) {
+	sleep(ctx, time.Duration(60+w.rng.IntN(80))*time.Millisecond)
+}
+
+// isLeaseGone reports whether the lease has expired, which happens if its sidecar is down for too long.
+func isLeaseGone(a chaos.Answer) bool { return a.Status == 410 }
+
+// waitByStream queues with a hold stream. It returns the stream once the lock is granted, or nil if the timeout or
+// the lease expires first.
+func (w *fifoWaiter) waitByStream(ctx context.Context, timeout time.Duration) *chaos.Stream {
+	deadline := time.Now().Add(timeout)
+	for ctx.Err() == nil {
+		s := w.node().Impatient(3*time.Second).Hold(fifoLockPath, w.params(10*time.Second)...)
+		if isLeaseGone(s.Answer) {
+			return nil
+		}
+		for s.Status == 200 {
+			f, err := s.Next(min(50*time.Millisecond, time.Until(deadline)))
+			if err == chaos.ErrQuiet && time.Now().Before(deadline) && ctx.Err() == nil {
+				continue
+			}
+			if err == chaos.ErrQuiet {
+				w.abandoned = true
+				s.Close()
+				return nil
+			}
+			if err != nil || f.Event == "lost" {
+				break
+			}
+			if f.Event == "held" {
+				w.token, w.notifiedAt = f.Token, f.At
+				return s
+			}
+		}
+		s.Close()
+		w.nodeIndex++
+		sleep(ctx, 50*time.Millisecond)
+	}
+	return nil
+}
+
+// waitByRequest queues with repeated acquire requests until the lock is granted or the timeout expires.
+func (w *fifoWaiter) waitByRequest(ctx context.Context, ttl, timeout time.Duration) (held bool) {
+	waitCtx, stop := context.WithTimeout(ctx, timeout)
+	defer stop()
+	for waitCtx.Err() == nil {
+		a := w.node().Ask(waitCtx, "POST", fifoLockPath, append(w.params(ttl), "wait", "5m")...)
+		switch {
+		case a.Status == 201 || a.Status == 200:
+			w.token, w.notifiedAt = a.Body.Token, a.Got
+			return true
+		case isLeaseGone(a):
+			return false
+		case a.Status != 423:
+			w.nodeIndex++
+			sleep(waitCtx, 50*time.Millisecond)
+		}
+	}
+	w.abandoned = ctx.Err() == nil
+	return false
+}
+
+// release releases the lock, trying one sidecar after another.
+func (w *fifoWaiter) release(ctx context.Context) {
+	for ctx.Err() == nil {
+		try, cancel := context.WithTimeout(ctx, 2*time.Second)
+		a := w.node().Ask(try, "DELETE", fifoLockPath, "lease", w.lease)
+		cancel()
+		if a.Status == 200 || isLeaseGone(a) {
+			return
+		}
+		w.nodeIndex++
+		sleep(ctx, 50*time.Millisecond)
+	}
+}
+
+// waiterBehaviors is the mix of behaviors assigned to the waiters.
+var waiterBehaviors = []func(w *fifoWaiter, ctx context.Context){
+	holdThenClose, holdThenClose, holdThenClose, acquireThenRelease, acquireThenRelease, acquireThenRelease, acquireThenExpire, holdThenKillProcess, acquireWithTimeout,
+	holdWithTimeout,
+}
+
+func holdThenClose(w *fifoWaiter, ctx context.Context) {
+	if s := w.waitByStream(ctx, time.Hour); s != nil {
+		w.work(ctx)
+		w.disconnect(ctx, s.Close)
+	}
+}
+
+// disconnect gives up the lock by closing the connection. If the waiter has switched sidecars after a crash, only an
+// explicit release frees the lock immediately, so it sends one first.
+func (w *fifoWaiter) disconnect(ctx context.Context, closeConn func()) {
+	w.endEvent = "disconnected"
+	if w.nodeIndex != w.firstNodeIndex {
+		w.endEvent = "released"
+		w.release(ctx)
+	}
+	closeConn()
+}
+
+func acquireThenRelease(w *fifoWaiter, ctx context.Context) {
+	if w.waitByRequest(ctx, 10*time.Second, time.Hour) {
+		w.work(ctx)
+		w.endEvent = "released"
+		w.release(ctx)
+	}
+}
+
+func acquireThenExpire(w *fifoWaiter, ctx context.Context) {
+	w.waitByRequest(ctx, 1200*time.Millisecond, time.Hour)
+}
+
+func acquireWithTimeout(w *fifoWaiter, ctx context.Context) {
+	if w.waitByRequest(ctx, 10*time.Second, w.randomTimeout()) {
+		w.release(ctx)
+	}
+}
+
+func holdWithTimeout(w *fifoWaiter, ctx context.Context) {
+	if s := w.waitByStream(ctx, w.randomTimeout()); s != nil {
+		s.Close()
+	}
+}
+
+func (w *fifoWaiter) randomTimeout() time.Duration {
+	return time.Duration(2000+w.rng.IntN(3000)) * time.Millisecond
+}
+
+// holdThenKillProcess waits with a curl process and kills it once it holds the lock.
+func holdThenKillProcess(w *fifoWaiter, ctx context.Context) {
+	for ctx.Err() == nil {
+		app := startApplication(w.t, "exec "+strings.Replace(curlHoldCommand(w.node(), fifoLockPath, w.params(10*time.Second)...), "-sN",
+			"-sfN", 1))
+		for f := range app.lines {
+			if f.Event == "held" {
+				w.token, w.notifiedAt = f.Token, f.At
+				w.work(ctx)
+				w.disconnect(ctx, func() { app.signal(syscall.SIGKILL) })
+				return
+			}
+		}
+		w.nodeIndex++ // curl has exited
+		if isLeaseGone(w.node().Get("/v1/leases/" + w.lease)) {
+			return
+		}
+	}
+}
+
+// TestFIFO_Failovers_GrantsWaitersInOrder queues 50 waiters across three sidecars. They must be granted in arrival
+// order, each as soon as its predecessor has released, been killed or expired, and a waiter that has left the queue
+// must not be granted. The test verifies this from the event stream.
+func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
+	testenv.Require(t, "curl")
+	t.Parallel()
+	const waiters = 50
+	g := chaos.StartLinked(t, 3)
+	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	defer cancel()
+	observers := []*watcher{newWatcher(g, "an observer", 0, "prefix", "line"),
+		newWatcher(g, "another", 1, "prefix", "line")}
+	observers[0].sticky, observers[1].sticky = true, true
+	watch, unwatch := context.WithCancel(t.Context())
+	defer unwatch()
+	watched := startWatchers(watch, observers)
+	chaos.Until(t, 10*time.Second, "the observers to be there", func() error {
+		for _, o := range observers {
+			if o.position() == "" {
+				return fmt.Errorf("%s has seen nothing", o.name)
+			}
+		}
+		return nil
+	})
+
+	first := g.Nodes[0].Post(fifoLockPath, "ttl", "1h", "owner", "first").Want(t, 201).Body
+	seed := uint64(time.Now().UnixNano())
+	var clients []*fifoWaiter
+	var wg sync.WaitGroup
+	for i := range waiters {
+		w := &fifoWaiter{t: t, cluster: g, owner: fmt.Sprintf("w%02d", i), lease: testLeaseID(i), nodeIndex: i, firstNodeIndex: i,
+			rng: mathrand.New(mathrand.NewPCG(seed, uint64(i)))}
+		clients = append(clients, w)
+		wg.Go(func() { waiterBehaviors[i%len(waiterBehaviors)](w, ctx) })
+	}
+	chaos.Until(t, 20*time.Second, "all to stand in line", func() error {
+		if a := g.Nodes[0].Get(fifoLockPath); len(a.Body.Queue) < waiters*8/10 { // some waiters time out
+			return fmt.Errorf("%d wait", len(a.Body.Queue))
+		}
+		return nil
+	})
+	term := highestTerm(g)
+	g.Nodes[0].Delete(fifoLockPath, "lease", first.Lease).Want(t, 200)
+	forceFailovers(ctx, g)
+	wg.Wait()
+	if ctx.Err() != nil {
+		t.Error("those in line were not served in time")
+	}
+	chaos.Until(t, 15*time.Second, "the last one to expire", func() error {
+		if a := g.Nodes[0].Get(fifoLockPath); a.Body.State != "free" {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+	awaitMarkerEvent(t, g, observers, "line-is-over")
+	unwatch()
+	watched()
+	changes := highestTerm(g) - term
+
+	c := compareWatchers(t, observers)
+	l := replayQueueEvents(t, slices.DeleteFunc(c.sorted, func(e chaos.Frame) bool { return e.Name != "line" }))
+	l.checkWaiters(clients)
+	t.Logf(
+		"%d were granted, %d left; %d lost their place or their grant with a sidecar, %d let go in vain; %d leader changes; seed %d",
+		len(l.granted), len(l.left), l.lost, l.overdue, changes, seed)
+	if l.overdue > 3 { // a sidecar rarely dies just as a client disconnects
+		t.Errorf("%d let go, and yet their grants ended otherwise", l.overdue)
+	}
+	if changes < 2 || len(l.granted) < waiters*6/10 {
+		t.Error("the test has seen too little")
+	}
+}
+
+// forceFailovers isolates, kills and pauses the current Raft leader, in that order.
+func forceFailovers(ctx context.Context, g *chaos.Group) {
+	for _, fault := range []func(*chaos.Node){
+		func(n *chaos.Node) {
+			g.Links.Isolate(n.Name)
+			sleep(ctx, time.Second)
+			g.Links.HealAll()
+		},
+		func(n *chaos.Node) {
+			n.Kill()
+			sleep(ctx, 200*time.Millisecond)
+			n.Start()
+		},
+		func(n *chaos.Node) {
+			n.Pause()
+			sleep(ctx, 800*time.Millisecond)
+			n.Resume()
+		},
+	} {
+		sleep(ctx, 300*time.Millisecond)
+		fault(g.Leader())
+		g.AwaitReady()
+	}
+}
+
+// queueHistory summarizes the events of one lock.
+type queueHistory struct {
+	t       *testing.T
+	granted map[string]chaos.Frame // by owner
+	left    map[string]chaos.Frame
+	ended   map[string]chaos.Frame
+	lost    int // claims lost because a sidecar failed
+	overdue int // grants that outlasted their holder's release or disconnect
+}
+
+// replayQueueEvents reconstructs the queue from the events. It checks that each grant went to the first waiter, in
+// the same log entry that freed the lock.
+func replayQueueEvents(t *testing.T, events []chaos.Frame) *queueHistory {
+	t.Helper()
+	l := &queueHistory{t: t, granted: map[string]chaos.Frame{}, left: map[string]chaos.Frame{},
+		ended: map[string]chaos.Frame{}}
+	var queue []string
+	holder := ""
+	for i, e := range events {
+		switch e.Event {
+		case "queued":
+			queue = append(queue, e.Owner)
+		case "left":
+			at := slices.Index(queue, e.Owner)
+			if at < 0 {
+				t.Fatalf("left without standing in line: %s", e)
+			}
+			queue = slices.Delete(queue, at, at+1)
+			l.left[e.Owner] = e
+		case "granted":
+			if holder != "" {
+				t.Errorf("granted while %s held: %s", holder, e)
+			}
+			if len(queue) > 0 && queue[0] != e.Owner {
+				t.Errorf("%s was first in line: %s", queue[0], e)
+			}
+			if at := slices.Index(queue, e.Owner); at >= 0 {
+				queue = slices.Delete(queue, at, at+1)
+			}
+			holder = e.Owner
+			l.granted[e.Owner] = e
+		default:
+			if holder != e.Owner {
+				t.Errorf("%s held: %s", holder, e)
+			}
+			holder = ""
+			l.ended[e.Owner] = e
+		}
+		entry, _, _ := strings.Cut(e.ID, ".")
+		if next := i + 1; next == len(events) || !strings.HasPrefix(events[next].ID, entry+".") {
+			if holder == "" && len(queue) > 0 {
+				t.Errorf("nobody was granted after %s, with %v in line", e, queue)
+			}
+		}
+	}
+	if holder != "" || len(queue) > 0 {
+		t.Errorf("%q holds in the end, and %v wait", holder, queue)
+	}
+	return l
+}
+
+// checkWaiters compares what the waiters observed with the events.
+func (l *queueHistory) checkWaiters(clients []*fifoWaiter) {
+	l.t.Helper()
+	for _, w := range clients {
+		granted, was := l.granted[w.owner]
+		_, left := l.left[w.owner]
+		end := l.ended[w.owner]
+		switch {
+		case was == left:
+			l.t.Errorf("%s was granted: %v, left: %v", w.owner, was, left)
+		case w.token != 0 && w.token != granted.Token:
+			l.t.Errorf("%s was told token %d: %s", w.owner, w.token, granted)
+		case w.token != 0:
+			if late := w.notifiedAt.Sub(granted.At); late > maxExpiryDelay {
+				l.t.Errorf("%s heard of its grant %s later", w.owner, late)
+			}
+		case was && w.abandoned && end.Event == "released":
+			l.t.Errorf("%s hung up, and yet its grant ended as %s", w.owner, end)
+		case was && !w.abandoned && end.Event != "expired":
+			l.t.Errorf("%s was never told of its grant, which ended as %s", w.owner, end)
+		case !w.abandoned:
+			l.lost++
+		}
+		if w.token != 0 && w.endEvent != "" && w.endEvent != end.Event {
+			l.overdue++
+		}
+	}
+}

@@ -1,0 +1,154 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+const forceReason = "host is on fire"
+
+// holderPath returns the path of the holder with a token.
+func holderPath(path string, token uint64) string { return fmt.Sprintf("%s/holders/%d", path, token) }
+
+// forceRelease force-releases a grant through the node's admin socket.
+func forceRelease(n *chaos.Node, path string, token uint64, pairs ...string) chaos.Answer {
+	return n.Admin("DELETE", holderPath(path, token), append([]string{"reason", forceReason}, pairs...)...)
+}
+
+// wantForceReleased checks that the resource's history records the forced release.
+func wantForceReleased(t *testing.T, n *chaos.Node, path, owner string, token uint64) {
+	t.Helper()
+	history := n.Get(path+"/history").Want(t, 200)
+	for _, list := range [][]api.Past{history.Body.Events, history.Body.Notable} {
+		if !slices.ContainsFunc(list, func(p api.Past) bool {
+			return p.Event == "forced" && p.Owner == owner && p.Token == token && p.Why == forceReason
+		}) {
+			t.Errorf("no forced release of %s with token %d: %s", owner, token, history)
+		}
+	}
+}
+
+func TestForceRelease_RequiresAdminAndCurrentToken(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	n, other := g.Nodes[0], g.Nodes[1]
+	for _, n := range g.Nodes {
+		info, err := os.Stat(filepath.Join(n.Dir, "admin.sock"))
+		if err != nil || info.Mode().Type() != fs.ModeSocket || info.Mode().Perm() != 0o600 {
+			t.Errorf("the administrators' socket of %s: %v %v", n.Name, info, err)
+		}
+	}
+	for _, path := range []string{"/v1/locks/job", "/v1/elections/chief"} {
+		held := n.Post(path, "ttl", "5m", "owner", "me").Want(t, 201).Body
+		for _, n := range g.Nodes {
+			n.Delete(holderPath(path, held.Token), "reason", forceReason).Want(t, 403, "forbidden")
+			n.Delete(holderPath(path, held.Token), "reason", forceReason, "immediate", "true").Want(t, 403, "forbidden")
+			forceRelease(n, path, held.Token+1).Want(t, 412, "stale_token")
+			forceRelease(n, path, held.Token-1, "immediate", "true").Want(t, 412, "stale_token")
+		}
+		other.Put(path, "lease", held.Lease).Want(t, 200)
+		if past := other.Get(path+"/history").Want(t, 200).Body; len(past.Notable) > 0 {
+			t.Errorf("refused, and yet: %+v", past.Notable)
+		}
+		forceRelease(other, path, held.Token, "immediate", "true").Want(t, 200)
+		n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
+		wantForceReleased(t, n, path, "me", held.Token)
+		next := n.Post(path, "ttl", "5m", "owner", "me").Want(t, 201).Body
+		forceRelease(other, path, held.Token).Want(t, 412, "stale_token")
+		n.Put(path, "lease", next.Lease).Want(t, 200)
+	}
+}
+
+// TestForceRelease_NotifiesHolderAndAppliesLockDelay checks that the resource is not granted again before the former
+// holder's deadline, because until then that holder may believe that it still holds it.
+func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	const ttl = 4 * time.Second
+	n, other, third := g.Nodes[0], g.Nodes[1], g.Nodes[2]
+	type place struct{ path, word string }
+	places := []place{{"/v1/locks/job", "held"}, {"/v1/elections/chief", "leading"}}
+	chaos.Together(t, places, func(p place) string { return p.path }, func(t *testing.T, p place) {
+		path, word := p.path, p.word
+		hold := n.Hold(path, "ttl", ttl.String(), "owner", "old").Begun(t)
+		held := hold.Await(10*time.Second, word)
+		waiting := other.Hold(path, "ttl", "60s", "owner", "new").Begun(t)
+		waiting.Await(10*time.Second, "queued", "standby")
+		_, before := hold.AwaitAll(10*time.Second, "alive")
+		forced := forceRelease(third, path, held.Token).Want(t, 200)
+		if forced.Body.FreeIn <= 0 || forced.Body.FreeIn > ttl.Milliseconds() || forced.Body.Owner != "old" ||
+			forced.Body.Token != held.Token {
+			t.Errorf("%s", forced)
+		}
+		lost, more := hold.AwaitAll(10*time.Second, "lost")
+		if lost.Reason != "forced" || lost.Why != forceReason {
+			t.Errorf("%s: told as %s", path, lost)
+		}
+		wantPrompt(t, g, highestTerm(g), forced.Sent, lost.At, "the word to a holder that was forced out")
+		_, err := hold.Ended(10 * time.Second)
+		chaos.WantEOF(t, err)
+		if path == "/v1/elections/chief" {
+			n.Get("/health/leader/chief").Want(t, 503, "not_leading")
+		}
+		wantForceReleased(t, third, path, "old", held.Token)
+
+		next := waiting.Await(ttl+2*maxExpiryDelay, word)
+		wantAfterDeadline(t, path, lastDeadline(append(append(before, held), more...)), next.At)
+		if free := forced.Sent.Add(time.Duration(forced.Body.FreeIn) * time.Millisecond); next.At.Before(free) {
+			t.Errorf("%s: granted %s before what was said to the administrator", path, free.Sub(next.At))
+		}
+		wantIncreasing(t, held.Token, next.Token)
+	})
+}
+
+// TestForceRelease_ReleasedOrImmediate_SkipsLockDelay checks that the lock-delay is cut short if the former holder
+// releases or the administrator passes immediate=true.
+func TestForceRelease_ReleasedOrImmediate_SkipsLockDelay(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	n, other, third := g.Nodes[0], g.Nodes[1], g.Nodes[2]
+	for _, immediate := range []bool{false, true} {
+		for path, word := range map[string]string{"/v1/locks/job": "held", "/v1/elections/chief": "leading"} {
+			held := n.Post(path, "ttl", "5m", "owner", "old").Want(t, 201).Body
+			waiting := other.Hold(path, "ttl", "60s", "owner", "new").Begun(t)
+			waiting.Await(10*time.Second, "queued", "standby")
+			term, from := highestTerm(g), time.Now()
+			if immediate {
+				forceRelease(third, path, held.Token, "immediate", "true").Want(t, 200)
+			} else {
+				forceRelease(third, path, held.Token).Want(t, 200)
+				n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
+				if a := n.Get(path).Want(t, 200); a.Body.State == "free" {
+					t.Errorf("free before its deadline: %s", a)
+				}
+				if f := waiting.Drain(); hasEvent(f, word) {
+					t.Fatalf("%s: granted before the holder had let go: %v", path, f)
+				}
+				from = time.Now()
+				n.Delete(path, "lease", held.Lease).Want(t, 200)
+			}
+			next := waiting.Await(10*time.Second, word)
+			wantPrompt(t, g, term, from, next.At, fmt.Sprintf("the next grant of %s, immediate=%v", path, immediate))
+			n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
+			wantForceReleased(t, third, path, "old", held.Token)
+			closed := time.Now()
+			waiting.Close()
+			chaos.Until(t, 10*time.Second, path+" to be free", func() error {
+				if a := n.Get(path).Want(t, 200); len(a.Body.Holders) > 0 || a.Body.Leader != nil {
+					return fmt.Errorf("%s after it was closed: %s", time.Since(closed), a)
+				}
+				return nil
+			})
+		}
+	}
+}

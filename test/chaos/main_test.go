@@ -1,0 +1,92 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+var (
+	chaosDuration = flag.Duration("chaos", 20*time.Second, "how long the random run takes")
+	chaosSeed     = flag.Int64("chaos-seed", 0, "seed of the random run; 0 draws one")
+	long          = flag.Bool("long", false, "change larger groups, and more often")
+)
+
+func TestMain(m *testing.M) {
+	if sidecar := os.Getenv(holderEnvVar); sidecar != "" {
+		if err := holderMain(sidecar); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+	testenv.SetParallel(10)
+	os.Exit(chaos.Main(m))
+}
+
+// testLeaseID returns a client-chosen lease ID, for tests that retry requests.
+func testLeaseID(n int) string { return fmt.Sprintf("own-lease-of-a-test-%05d", n) }
+
+// awaitQueue waits until the queue of a lock, as n sees it, has these owners in this order.
+func awaitQueue(t *testing.T, n *chaos.Node, lock string, owners ...string) {
+	t.Helper()
+	chaos.Until(t, 15*time.Second, "the queue of "+lock, func() error {
+		a := n.Get("/v1/locks/" + lock)
+		var have []string
+		for _, w := range a.Body.Queue {
+			have = append(have, w.Owner)
+		}
+		if fmt.Sprint(have) != fmt.Sprint(owners) {
+			return fmt.Errorf("%v, want %v in the queue: %s", have, owners, a)
+		}
+		return nil
+	})
+}
+
+// wantHolder checks the holder of a lock by reading it from n with the default consistency.
+func wantHolder(t *testing.T, n *chaos.Node, lock, owner string, token uint64) {
+	t.Helper()
+	a := n.Get("/v1/locks/"+lock).Want(t, 200)
+	if len(a.Body.Holders) != 1 || a.Body.Holders[0].Owner != owner || a.Body.Holders[0].Token != token {
+		t.Fatalf("want it held by %s with token %d: %s", owner, token, a)
+	}
+}
+
+// wantIncreasing checks that the tokens are strictly increasing.
+func wantIncreasing(t *testing.T, tokens ...uint64) {
+	t.Helper()
+	for i := 1; i < len(tokens); i++ {
+		if tokens[i] <= tokens[i-1] {
+			t.Fatalf("tokens do not rise: %v", tokens)
+		}
+	}
+}
+
+// holderEnvVar names the environment variable that makes the test binary run holderMain. Its value is the sidecar's
+// address.
+const holderEnvVar = "SIDELOCK_TEST_HOLDER"
+
+// holderMain holds a lock through the Go client until it is lost.
+func holderMain(sidecar string) error {
+	c, err := client.New(sidecar)
+	if err != nil {
+		return err
+	}
+	lock, err := c.Lock(context.Background(), "job", client.LockOptions{})
+	if err != nil {
+		return err
+	}
+	fmt.Println(`{"event":"held"}`)
+	<-lock.Context().Done()
+	fmt.Println(`{"event":"lost"}`)
+	return nil
+}

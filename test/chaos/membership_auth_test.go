@@ -1,0 +1,176 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testca"
+)
+
+// untrustedNode is a node that knows a cluster's addresses but does not have valid credentials.
+type untrustedNode struct {
+	name      string
+	args      []string
+	ownLog    []string // cause and remedy expected in its own log
+	memberLog []string // expected in the log of some member
+}
+
+// credentialFiles writes peer secrets and certificates to a directory.
+type credentialFiles struct {
+	t   *testing.T
+	dir string
+}
+
+func (f credentialFiles) write(name, content string) string {
+	f.t.Helper()
+	path := filepath.Join(f.dir, name)
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+	return path
+}
+
+func (f credentialFiles) secret(name string) []string {
+	return []string{"--peer-secret-file", f.write(name, rand.Text()+rand.Text()+"\n")}
+}
+
+// certificate issues a peer certificate for a cluster and returns the flags that use it.
+func (f credentialFiles) certificate(ca *testca.CA, name, cluster string, change ...func(*x509.Certificate)) []string {
+	f.t.Helper()
+	ofCluster := func(c *x509.Certificate) {
+		c.URIs = []*url.URL{{Scheme: "sidelock", Host: cluster}}
+		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	}
+	cert, key := ca.Server(f.t, append([]func(*x509.Certificate){ofCluster}, change...)...)
+	return []string{"--peer-tls-ca", f.write(name+".ca", string(ca.PEM())), "--peer-tls-cert", f.write(name+".crt", string(cert)),
+		"--peer-tls-key", f.write(name+".key", string(key))}
+}
+
+// TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption has nodes with the wrong credentials try to join a cluster
+// under load, and opens idle, stalled and garbage connections to its peer ports. Both the rejected node and the
+// members must log the cause and the remedy.
+func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
+	t.Parallel()
+	f := credentialFiles{t, t.TempDir()}
+	ours, theirs := testca.New(t), testca.New(t)
+	secret, certificates := f.secret("secret"), f.certificate(ours, "ours", "prod")
+	for name, c := range map[string]struct {
+		own       []string
+		strangers []untrustedNode
+	}{
+		"secret": {secret, []untrustedNode{
+			{"another secret", f.secret("other"), []string{"comes from another secret", "the same --peer-secret-file"}, []string{"the caller refused this node's certificate", "the same --peer-secret-file"}},
+			{"no secret", nil, []string{"this node speaks TLS with its peers, and the caller plaintext", "the same --peer-secret-file"}, []string{"the caller speaks plaintext, and this node TLS", "the same --peer-secret-file"}},
+			{"a certificate", certificates, []string{"comes from a --peer-secret-file, and this node goes by certificates", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"or goes by certificates"}},
+		}},
+		"certificates": {certificates, []untrustedNode{
+			{"another CA", f.certificate(theirs, "theirs", "prod"), []string{"none of the CAs", "add its CA"}, []string{"the caller refused this node's certificate", "a CA that is not in its --peer-tls-ca"}},
+			{"another cluster", f.certificate(ours, "test", "test"), []string{"its certificate is of cluster", "correct --join"}, []string{"the caller refused this node's certificate", "another cluster"}},
+			{"no certificate", nil, []string{"this node speaks TLS with its peers, and the caller plaintext", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"the caller speaks plaintext, and this node TLS"}},
+			{"a secret", secret, []string{"comes from no secret", "the same --peer-secret-file"}, nil},
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			// Only the first rejected node at an address is logged as a warning, so enable debug logs.
+			g := chaos.Start(t, 3, append([]string{"--drain-timeout", "500ms", "--log-level", "debug"}, c.own...)...)
+			ours := slices.Clone(g.Nodes)
+			tr := startTraffic(t, ours...)
+			tr.addStreamHolder(ours[0])
+			tr.addRenewingHolder()
+			for _, s := range c.strangers {
+				s.wantRejected(t, g, ours)
+			}
+			abusePeerPorts(t, ours)
+			awaitRoles(t, roleCounts{voters: 3}, ours...)
+			for _, n := range ours {
+				if members := n.Members(); len(members) != 3 {
+					t.Errorf("%s knows %d members", n.Name, len(members))
+				}
+			}
+			tr.finish(g, fmt.Sprintf("%d kinds of strangers", len(c.strangers)+3))
+		})
+	}
+	t.Run("expired", func(t *testing.T) {
+		g := chaos.Empty(t)
+		n := g.Add("n1", f.certificate(ours, "late", "prod", testca.Until(time.Now().Add(-time.Minute)))...)
+		n.Start()
+		if code := n.Wait(); code != 1 {
+			t.Errorf("it ended with %d", code)
+		}
+		wantInLog(t, n, "late.crt", "it expired at", "issue a new one")
+	})
+}
+
+func (s untrustedNode) wantRejected(t *testing.T, g *chaos.Group, ours []*chaos.Node) {
+	t.Helper()
+	n := g.Add("stranger", slices.Concat(chaos.Join(ours...), []string{"--cluster-size", "4"}, s.args)...)
+	n.Start()
+	for _, text := range s.ownLog {
+		awaitLog(t, n, text)
+	}
+	for _, text := range s.memberLog {
+		chaos.Until(t, convergeTimeout, fmt.Sprintf("one of the group to say %q of %s", text, s.name), func() error {
+			if !slices.ContainsFunc(ours, func(n *chaos.Node) bool { return strings.Contains(n.Log(), text) }) {
+				return fmt.Errorf("none has")
+			}
+			return nil
+		})
+	}
+	if a := n.Get("/readyz"); a.Status == 200 {
+		t.Errorf("%s: it is ready: %s", s.name, a)
+	}
+	n.Kill()
+}
+
+func wantInLog(t *testing.T, n *chaos.Node, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(n.Log(), text) {
+			t.Errorf("the log of %s does not say %q", n.Name, text)
+		}
+	}
+}
+
+// abusePeerPorts opens many connections to the peer ports that send nothing, a partial message or garbage, and waits
+// until the nodes have closed them all.
+func abusePeerPorts(t *testing.T, nodes []*chaos.Node) {
+	t.Helper()
+	payloads := [][]byte{nil, {0x16, 0x03, 0x01}, []byte(strings.Repeat("\x00\xff\x16\x03garbage\r\n\r\n", 5000)),
+		[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n")}
+	var open []net.Conn
+	for _, n := range nodes {
+		for _, payload := range payloads {
+			for range 20 {
+				conn, err := net.Dial("tcp", n.Peer)
+				if err != nil {
+					t.Fatal(err)
+				}
+				open = append(open, conn)
+				_, _ = conn.Write(payload) // the node may already have closed it
+			}
+		}
+	}
+	for _, conn := range open {
+		if err := conn.SetReadDeadline(time.Now().Add(convergeTimeout)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.Copy(io.Discard, conn); os.IsTimeout(err) {
+			t.Errorf("a peer port still listens to a stranger after %s", convergeTimeout)
+		}
+		conn.Close()
+	}
+}

@@ -1,0 +1,69 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// TestRecover_QuorumLost_RestoresService loses two of three nodes, along with grants that the third never received,
+// and recovers the third. The locks that it knew of must still be held, new tokens must exceed all old ones, and new
+// nodes must be able to join. When the lost nodes return together, they must be rejected with an explanation.
+func TestRecover_QuorumLost_RestoresService(t *testing.T) {
+	t.Parallel()
+	forEachRaftRole(t, func(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "500ms") },
+		func(t *testing.T, g *chaos.Group, survivor *chaos.Node) {
+			lost := g.Others(survivor)
+			kept := survivor.Post("/v1/locks/kept", "ttl", "5m").Want(t, 201).Body
+			chaos.Until(t, convergeTimeout, "the survivor to hear of the grant that it has passed on", func() error {
+				if a := survivor.Get("/v1/locks/kept", "consistency", "local"); len(a.Body.Holders) != 1 {
+					return fmt.Errorf("%s", a)
+				}
+				return nil
+			})
+			survivor.Kill()
+			greatest := kept.Token
+			for i := range 20 {
+				chaos.Until(t, convergeTimeout, "a grant that the survivor has not heard of", func() error {
+					a := lost[0].Post(fmt.Sprint("/v1/locks/unheard-", i), "ttl", "5m")
+					if a.Status != 201 {
+						return fmt.Errorf("%s", a)
+					}
+					greatest = max(greatest, a.Body.Token)
+					return nil
+				})
+			}
+			for _, n := range lost {
+				n.Kill()
+			}
+
+			r := survivor.Run("recover", "--yes", "--data-dir", survivor.Dir)
+			if r.Code != 0 {
+				t.Fatalf("recover ended with %d:\n%s%s", r.Code, r.Stdout, r.Stderr)
+			}
+			survivor.Start()
+			survivor.AwaitReady()
+			wantHolder(t, survivor, "kept", kept.Owner, kept.Token)
+			if next := survivor.Post("/v1/locks/next", "ttl", "5m").Want(t, 201).Body; next.Token <= greatest {
+				t.Errorf("token %d after %d", next.Token, greatest)
+			}
+
+			for _, n := range lost {
+				n.Start()
+			}
+			for _, n := range lost {
+				wantDataDirRejected(t, n, "was replaced by cluster")
+				n.Wipe()
+			}
+			for _, n := range lost {
+				n.Start()
+			}
+			awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
+			for _, n := range g.Nodes {
+				wantHolder(t, n, "kept", kept.Owner, kept.Token)
+			}
+		})
+}

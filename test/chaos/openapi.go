@@ -1,0 +1,50 @@
+package chaos
+
+import (
+	"net/http"
+	"sync"
+	"testing"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/support/openapicheck"
+)
+
+// loadChecker returns the checker for openapi.yaml, which is parsed only once.
+var loadChecker = sync.OnceValues(func() (*openapicheck.Checker, error) { return openapicheck.New(api.OpenAPI()) })
+
+// validatingTransport validates every response against openapi.yaml before returning it.
+type validatingTransport struct {
+	t       testing.TB
+	checker *openapicheck.Checker
+	next    http.RoundTripper
+}
+
+var _ http.RoundTripper = validatingTransport{}
+
+func (c validatingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := c.next.RoundTrip(req)
+	if err == nil {
+		c.checker.Validate(c.t, req, resp)
+	}
+	return resp, err
+}
+
+// sharedTransport is used by all tests. It does not use an HTTP proxy. The processes that it connects to may die at
+// any moment.
+var sharedTransport = &http.Transport{MaxIdleConnsPerHost: 64}
+
+func newValidatingClient(t testing.TB) *http.Client {
+	t.Helper()
+	return &http.Client{Transport: newValidatingTransport(t, sharedTransport)}
+}
+
+// newValidatingTransport returns a transport that validates the responses of next. It does not read the body of a
+// stream.
+func newValidatingTransport(t testing.TB, next http.RoundTripper) http.RoundTripper {
+	t.Helper()
+	check, err := loadChecker()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return validatingTransport{t, check, next}
+}

@@ -1,0 +1,156 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// awaitLeader waits until the given nodes agree on a Raft leader for which accept returns true, and returns that
+// leader.
+func awaitLeader(t *testing.T, g *chaos.Group, nodes []*chaos.Node,
+	accept func(*chaos.Node) bool) (leader *chaos.Node) {
+	t.Helper()
+	chaos.Until(t, 15*time.Second, "a Raft leader that all agree on", func() error {
+		name := ""
+		for _, n := range nodes {
+			l := n.Get("/v1/cluster").Want(t, 200).Body.RaftLeader
+			if l == nil || name != "" && l.Name != name {
+				return fmt.Errorf("%s says %v, another %q", n.Name, l, name)
+			}
+			name = l.Name
+		}
+		for _, n := range g.Nodes {
+			if n.Name == name && accept(n) {
+				leader = n
+				return nil
+			}
+		}
+		return fmt.Errorf("they say %q", name)
+	})
+	return leader
+}
+
+// TestPartition_FollowerCutFromLeader_KeepsLocks cuts the link between the Raft leader and another sidecar.
+func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
+	t.Parallel()
+	g := chaos.StartLinked(t, 3)
+	leader := g.Leader()
+	cut := g.Others(leader)[0]
+	hold := cut.Hold("/v1/locks/job", "ttl", "15s", "owner", "old").Begun(t)
+	held := hold.Await(10*time.Second, "held")
+	g.Links.Cut(leader.Name, cut.Name)
+	g.Links.Cut(cut.Name, leader.Name)
+	began := time.Now()
+	cut.Post("/v1/locks/new", "ttl", "5m", "owner", "me").Want(t, 201)
+	t.Logf("granted after %v", time.Since(began))
+	sleep(t.Context(), 20*time.Second-time.Since(began)) // longer than the TTL
+	wantHolder(t, g.Others(leader, cut)[0], "job", "old", held.Token)
+	if now := g.Leader(); now != leader {
+		t.Errorf("%s leads now, not %s", now.Name, leader.Name)
+	}
+}
+
+// TestPartition_LeaderIsolated_FailsOverAndRejoins cuts the Raft leader's links, and heals them.
+func TestPartition_LeaderIsolated_FailsOverAndRejoins(t *testing.T) {
+	t.Parallel()
+	g := chaos.StartLinked(t, 3)
+	old := g.Leader()
+	term := old.Get("/v1/cluster").Want(t, 200).Body.Term
+	held := old.Post("/v1/locks/job", "ttl", "5m", "owner", "me").Want(t, 201).Body
+	g.Links.Isolate(old.Name)
+	next := awaitLeader(t, g, g.Others(old), func(n *chaos.Node) bool { return n != old })
+	if now := next.Get("/v1/cluster").Want(t, 200).Body.Term; now <= term {
+		t.Errorf("another Raft leader in term %d, after %d", now, term)
+	}
+	for _, n := range g.Others(old) {
+		wantHolder(t, n, "job", "me", held.Token)
+	}
+	next.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200)
+	old.Get("/readyz", "quorum", "1").Want(t, 503)
+	old.Get("/v1/locks/job", "consistency", "local").Want(t, 200)
+
+	g.Links.HealAll()
+	awaitLeader(t, g, g.Nodes, func(*chaos.Node) bool { return true })
+	old.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200)
+	wantHolder(t, old, "job", "me", held.Token)
+}
+
+// TestLinks_AreDirectedAndBufferWhileCut cuts, delays and resets one link at a time. A follower forwards requests
+// over the link that it dials.
+func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
+	t.Parallel()
+	g := chaos.StartLinked(t, 3)
+	leader := g.Leader()
+	follower, third := g.Others(leader)[0], g.Others(leader)[1]
+	wantSameLeader := func() {
+		t.Helper()
+		if now := g.Leader(); now != leader {
+			t.Fatalf("the Raft leader changed from %s to %s", leader.Name, now.Name)
+		}
+	}
+	timed := func(n *chaos.Node, name string) time.Duration {
+		t.Helper()
+		a := n.Post("/v1/locks/"+name, "ttl", "5m").Want(t, 201)
+		return a.Got.Sub(a.Sent)
+	}
+
+	// Cutting the links between followers has no effect.
+	g.Links.Cut(follower.Name, third.Name)
+	g.Links.Cut(third.Name, follower.Name)
+	follower.Post("/v1/locks/between", "ttl", "5m").Want(t, 201)
+	third.Get("/v1/locks/between").Want(t, 200)
+	g.Links.HealAll()
+
+	// The follower's link to the leader carries forwarded requests, and the leader's link to the follower carries the
+	// log.
+	const delay = 300 * time.Millisecond
+	g.Links.Delay(follower.Name, leader.Name, delay)
+	if took := timed(follower, "delayed"); took < 2*delay {
+		t.Errorf("a request and its answer, each delayed by %s, took %s", delay, took)
+	}
+	tries := 0
+	chaos.Until(t, 10*time.Second, "a request over another link", func() error { // retry, as a busy machine may slow a request
+		tries++
+		if took := timed(third, fmt.Sprint("not-delayed-", tries)); took >= 2*delay {
+			return fmt.Errorf("another link's delay of %s showed: %s", delay, took)
+		}
+		return nil
+	})
+	g.Links.Heal(follower.Name, leader.Name)
+	wantSameLeader()
+
+	// A stalled request completes if the link heals soon enough.
+	g.Links.Cut(follower.Name, leader.Name)
+	late := follower.AskOnceSent("POST", "/v1/locks/late", "ttl", "5m")
+	select {
+	case early := <-late:
+		t.Fatalf("answered over a cut link: %s", early)
+	case <-time.After(delay):
+	}
+	third.Post("/v1/locks/meanwhile", "ttl", "5m").Want(t, 201)
+	wantSameLeader()
+	g.Links.Heal(follower.Name, leader.Name)
+	(<-late).Want(t, 201)
+
+	g.Links.Reset(follower.Name, leader.Name)
+	g.Links.Reset(leader.Name, follower.Name)
+	chaos.Until(t, 10*time.Second, "a request over new connections", func() error {
+		if a := follower.Post("/v1/locks/reset", "ttl", "5m", "lease", testLeaseID(1)); a.Status != 201 && a.Status != 200 {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+
+	leader.Kill()
+	if _, err := net.Dial("tcp", leader.Peer); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("the peer port of a killed process does not refuse a connection: %v", err)
+	}
+}

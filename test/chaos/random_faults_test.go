@@ -1,0 +1,228 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"context"
+	"fmt"
+	mathrand "math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+const workerCount = 16
+
+// TestRandomFaults_GuaranteesHold runs clients against contended and uncontended locks and elections while nodes are
+// randomly killed, paused and restarted, and their links are cut, reset and delayed. It then checks everything that
+// the clients observed.
+//
+// The -chaos flag sets the duration, and a duration over one minute also tests a five-node cluster. -chaos-seed
+// repeats the random choices, though not the timing.
+func TestRandomFaults_GuaranteesHold(t *testing.T) {
+	t.Parallel()
+	seed := *chaosSeed
+	if seed == 0 {
+		seed = time.Now().UnixNano()
+	}
+	sizes := []int{3}
+	if *chaosDuration > time.Minute {
+		sizes = append(sizes, 5)
+	}
+	for _, size := range sizes {
+		t.Run(fmt.Sprint("group of ", size), func(t *testing.T) {
+			if len(sizes) > 1 {
+				t.Parallel()
+			}
+			runRandomFaults(t, size, seed)
+		})
+	}
+}
+
+func runRandomFaults(t *testing.T, size int, seed int64) {
+	t.Helper()
+	g := chaos.StartLinked(t, size, "--drain-timeout", "1s")
+	h := newHistory()
+	before := leaderTerm(t, g)
+	ctx, stop := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	for i := range workerCount {
+		w := &worker{id: i, rng: mathrand.New(mathrand.NewPCG(uint64(seed), uint64(i))), cluster: g, h: h}
+		clients.Go(func() { w.run(ctx) })
+	}
+	f := &nemesis{t: t, cluster: g, rng: mathrand.New(mathrand.NewPCG(uint64(seed), 1<<32)), counts: map[string]int{}}
+	seconds := int(chaosDuration.Seconds())
+	// A busy machine gets extra time to reach the same number of grants.
+	for began := time.Now(); time.Since(began) < *chaosDuration || h.grantCount() < 6*seconds && time.Since(began) < 3**chaosDuration; {
+		f.injectOne(ctx)
+	}
+	stop()
+	clients.Wait()
+	changes := int(leaderTerm(t, g) - before)
+
+	h.check()
+	handovers, latest := h.handovers()
+	streams, elections := h.countByKind()
+	t.Logf(
+		"%d ops (%d ok/%d failed/%d unknown), %d grants, %d handovers, %d faults of %d kinds, %d leader changes, %d violations; "+
+			"%d overstayers refused by the register, %d reads; worst unavailability %s, worst late expiry %s; "+
+			"%d grants by streams, of which %d were resumed, %d in elections, %d warnings of jeopardy; seed %d",
+		h.ok+h.failed+h.unknown, h.ok, h.failed, h.unknown, len(h.grants), handovers, f.total(), len(f.counts), changes,
+		len(h.violations),
+		h.fencedWrites, len(h.reads), h.worstGap.Round(time.Millisecond), latest.Round(time.Millisecond),
+		streams, h.resumed, elections, h.warned, seed)
+	for _, v := range h.violations[:min(20, len(h.violations))] {
+		t.Error(v)
+	}
+	// A run with too little activity proves nothing.
+	for what, enough := range map[string]bool{
+		"grants": len(h.grants) >= 5*seconds, "handovers": handovers >= 2*seconds, "reads": len(h.reads) >= seconds,
+		"faults": f.total() >= seconds/5, "kinds of faults": len(f.counts) >= min(4, seconds/5), "leader changes": changes >= seconds/10,
+		"streams": streams >= seconds/2, "resumed streams": h.resumed >= seconds/60, "elections": elections >= seconds/2,
+	} {
+		if !enough {
+			t.Errorf("too few %s", what)
+		}
+	}
+}
+
+// leaderTerm returns the term of the current Raft leader.
+func leaderTerm(t *testing.T, g *chaos.Group) uint64 {
+	t.Helper()
+	return g.Leader().Get("/v1/cluster").Want(t, 200).Body.Term
+}
+
+// nemesis injects faults into a cluster one at a time and heals each of them.
+type nemesis struct {
+	t       *testing.T
+	cluster *chaos.Group
+	rng     *mathrand.Rand
+	counts  map[string]int // by kind
+}
+
+func (f *nemesis) total() (n int) {
+	for _, times := range f.counts {
+		n += times
+	}
+	return n
+}
+
+func (f *nemesis) randomDuration(lo, hi time.Duration) time.Duration {
+	return lo + time.Duration(f.rng.Int64N(int64(hi-lo)))
+}
+
+// injectOne lets the cluster run briefly, injects a fault, heals it, and waits for the cluster to be ready. A fault
+// injected while the cluster is still down would have no effect.
+func (f *nemesis) injectOne(ctx context.Context) {
+	sleep(ctx, f.randomDuration(200*time.Millisecond, 800*time.Millisecond))
+	kinds := append(f.processFaults(ctx), f.networkFaults(ctx)...)
+	// Every third fault kills the Raft leader, so that even a short run has leader changes. Each of the other kinds
+	// is used once before any is repeated.
+	k := kinds[0]
+	if f.total()%3 != 0 {
+		k = kinds[1+f.rng.IntN(len(kinds)-1)]
+		for f.counts[k.name] > f.total()/len(kinds) {
+			k = kinds[1+f.rng.IntN(len(kinds)-1)]
+		}
+	}
+	k.inject()
+	f.counts[k.name]++
+	f.cluster.AwaitReady()
+}
+
+// faultKind is a named fault that can be injected into a cluster.
+type faultKind struct {
+	name   string
+	inject func()
+}
+
+// shortDuration and longDuration return a random duration for a fault.
+func (f *nemesis) shortDuration() time.Duration {
+	return f.randomDuration(50*time.Millisecond, 300*time.Millisecond)
+}
+func (f *nemesis) longDuration() time.Duration {
+	return f.randomDuration(700*time.Millisecond, 2500*time.Millisecond)
+}
+
+func (f *nemesis) randomNode() *chaos.Node { return f.cluster.Nodes[f.rng.IntN(len(f.cluster.Nodes))] }
+
+func (f *nemesis) processFaults(ctx context.Context) []faultKind {
+	leader, target := f.cluster.Leader(), f.randomNode()
+	return []faultKind{
+		{"kill the Raft leader", func() { f.kill(ctx, f.shortDuration(), leader) }},
+		{"pause the Raft leader for long", func() { f.pauseNode(ctx, f.longDuration(), leader) }},
+		{"kill any", func() { f.kill(ctx, f.longDuration(), target) }},
+		{"pause any briefly", func() { f.pauseNode(ctx, f.shortDuration(), target) }},
+		{"stop any in order", func() {
+			target.Terminate()
+			target.Wait()
+			target.Start()
+		}},
+		{"kill a majority", func() { f.kill(ctx, f.shortDuration(), f.majorityExcept(target)...) }},
+		{"kill all", func() { f.kill(ctx, f.shortDuration(), f.cluster.Nodes...) }},
+	}
+}
+
+// majorityExcept returns a majority of the nodes that does not include n.
+func (f *nemesis) majorityExcept(n *chaos.Node) []*chaos.Node {
+	return f.cluster.Others(n)[:len(f.cluster.Nodes)/2+1]
+}
+
+func (f *nemesis) networkFaults(ctx context.Context) []faultKind {
+	links, leader, target := f.cluster.Links, f.cluster.Leader(), f.randomNode()
+	during := func(d time.Duration, damage func()) {
+		damage()
+		sleep(ctx, d)
+		links.HealAll()
+	}
+	each := func(n *chaos.Node, do func(from, to string), out, in bool) {
+		for _, other := range f.cluster.Others(n) {
+			if out {
+				do(n.Name, other.Name)
+			}
+			if in {
+				do(other.Name, n.Name)
+			}
+		}
+	}
+	slow := func(from, to string) {
+		links.Delay(from, to, f.randomDuration(10*time.Millisecond, 120*time.Millisecond))
+	}
+	return []faultKind{
+		{"isolate the Raft leader", func() { during(f.longDuration(), func() { links.Isolate(leader.Name) }) }},
+		{"isolate any", func() { during(f.longDuration(), func() { links.Isolate(target.Name) }) }},
+		{"cut what any dials", func() { during(f.longDuration(), func() { each(target, links.Cut, true, false) }) }},
+		{"cut what dials the Raft leader", func() { during(f.longDuration(), func() { each(leader, links.Cut, false, true) }) }},
+		{"cut one link", func() {
+			to := f.cluster.Others(target)[f.rng.IntN(len(f.cluster.Nodes)-1)]
+			during(f.longDuration(), func() { links.Cut(target.Name, to.Name) })
+		}},
+		{"delay all of any", func() { during(f.longDuration(), func() { each(target, slow, true, true) }) }},
+		{"reset all of any", func() { during(f.shortDuration(), func() { each(target, links.Reset, true, true) }) }},
+		{"isolate a majority from each other", func() {
+			during(f.shortDuration(), func() {
+				for _, n := range f.majorityExcept(target) {
+					links.Isolate(n.Name)
+				}
+			})
+		}},
+	}
+}
+
+func (f *nemesis) kill(ctx context.Context, duration time.Duration, nodes ...*chaos.Node) {
+	for _, n := range nodes {
+		n.Kill()
+	}
+	sleep(ctx, duration)
+	for _, n := range nodes {
+		n.Start()
+	}
+}
+
+func (f *nemesis) pauseNode(ctx context.Context, duration time.Duration, n *chaos.Node) {
+	n.Pause()
+	sleep(ctx, duration)
+	n.Resume()
+}

@@ -1,0 +1,250 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// retryClient requests a lock from one sidecar, disconnects, and retries on another with the same lease.
+type retryClient struct {
+	t             *testing.T
+	cluster       *chaos.Group
+	first, second *chaos.Node
+	lock          string
+	lease         string
+	hold          bool
+
+	held           chaos.Body // the initial grant to another client
+	cancelFirst    context.CancelFunc
+	firstResponse  <-chan chaos.Answer // the first attempt's result, which is abandoned
+	secondResponse <-chan chaos.Answer // the second attempt's response, if hold is false
+	stream         *chaos.Stream       // the second attempt's stream, if hold is true
+	token          uint64
+}
+
+func (r *retryClient) path() string { return "/v1/locks/" + r.lock }
+
+// params returns the parameters of both attempts.
+func (r *retryClient) params() []string {
+	return []string{"lease", r.lease, "ttl", "60s", "owner", "client", "wait", "50s"}
+}
+
+// sendFirst sends the first attempt.
+func (r *retryClient) sendFirst() {
+	r.t.Helper()
+	ctx, cancel := context.WithCancel(r.t.Context())
+	r.cancelFirst = cancel
+	path := r.path()
+	if r.hold {
+		path += "/hold"
+	}
+	r.firstResponse = r.first.AskUntil(ctx, "POST", path, r.params()...)
+}
+
+func (r *retryClient) abandonFirst() {
+	r.cancelFirst()
+	if a := <-r.firstResponse; a.Err == nil {
+		r.t.Errorf("the first attempt was answered: %s", a)
+	}
+}
+
+// sendSecond sends the second attempt.
+func (r *retryClient) sendSecond() {
+	r.t.Helper()
+	if r.hold {
+		r.stream = r.second.Hold(r.path(), r.params()...).Begun(r.t)
+		return
+	}
+	r.secondResponse = r.second.AskOnceSent("POST", r.path(), r.params()...)
+}
+
+func (r *retryClient) awaitQueued() { r.t.Helper(); awaitQueue(r.t, r.second, r.lock, "client") }
+
+// grant releases the initial holder's lock and waits for the second attempt to be granted.
+func (r *retryClient) grant() {
+	r.t.Helper()
+	r.second.Delete(r.path(), "lease", r.held.Lease).Want(r.t, 200)
+	if r.hold {
+		r.token = r.stream.Await(20*time.Second, "held").Token
+		return
+	}
+	a := <-r.secondResponse
+	r.token = a.Want(r.t, 201).Body.Token
+}
+
+// retryClients runs the same steps for a client that uses a plain request and one that uses a hold.
+type retryClients []*retryClient
+
+func (clients retryClients) each(do func(*retryClient)) {
+	for _, r := range clients {
+		do(r)
+	}
+}
+
+func (clients retryClients) sendFirst() {
+	clients.each((*retryClient).sendFirst)
+	clients.each((*retryClient).awaitQueued)
+}
+func (clients retryClients) abandonFirst() { clients.each((*retryClient).abandonFirst) }
+func (clients retryClients) sendSecond() {
+	clients.each((*retryClient).sendSecond)
+	clients.each((*retryClient).awaitQueued)
+}
+func (clients retryClients) pause()  { clients[0].first.Pause() }
+func (clients retryClients) resume() { clients[0].first.Resume() }
+func (clients retryClients) grant()  { clients.each((*retryClient).grant) }
+
+// sendFirstWhilePaused sends the first attempts without waiting for them to be queued, because the sidecar is paused.
+func (clients retryClients) sendFirstWhilePaused() { clients.each((*retryClient).sendFirst) }
+
+func (clients retryClients) wantStillQueued() {
+	clients[0].awaitFirstSidecar()
+	clients.each(func(r *retryClient) { r.wantConsistently("in line", r.checkQueued) })
+}
+
+// retryInterleavings lists the orders in which the actions of the two sidecars can interleave.
+var retryInterleavings = []struct {
+	name string
+	run  func(retryClients)
+}{
+	{"noticed while the second waits", func(clients retryClients) {
+		clients.sendFirst()
+		clients.pause()
+		clients.abandonFirst()
+		clients.sendSecond()
+		clients.resume()
+		clients.wantStillQueued()
+		clients.grant()
+	}},
+	{"noticed after the grant", func(clients retryClients) {
+		clients.sendFirst()
+		clients.pause()
+		clients.abandonFirst()
+		clients.sendSecond()
+		clients.grant()
+		clients.resume()
+	}},
+	{"read while the second waits", func(clients retryClients) {
+		clients.pause()
+		clients.sendFirstWhilePaused()
+		clients.abandonFirst()
+		clients.sendSecond()
+		clients.resume()
+		clients.wantStillQueued()
+		clients.grant()
+	}},
+	{"read after the grant", func(clients retryClients) {
+		clients.pause()
+		clients.sendFirstWhilePaused()
+		clients.abandonFirst()
+		clients.sendSecond()
+		clients.grant()
+		clients.resume()
+	}},
+	{"given up after the grant", func(clients retryClients) {
+		clients.sendFirst()
+		clients.sendSecond()
+		clients.pause()
+		clients.grant()
+		clients.abandonFirst()
+		clients.resume()
+	}},
+}
+
+// TestRetry_LateDisconnectOfFirstAttempt_KeepsClaim checks that a retry keeps its claim no matter when the abandoned
+// sidecar reads the first request or notices the disconnect.
+func TestRetry_LateDisconnectOfFirstAttempt_KeepsClaim(t *testing.T) {
+	t.Parallel()
+	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Group, first *chaos.Node) {
+		leads := first == g.Leader()
+		for i, o := range retryInterleavings {
+			t.Run(o.name, func(t *testing.T) {
+				if leads {
+					first = g.Leader() // the previous pause may have caused a failover
+				}
+				var clients retryClients
+				for j, hold := range []bool{false, true} {
+					r := &retryClient{t: t, cluster: g, first: first, second: g.Others(first)[i%2], hold: hold,
+						lock: fmt.Sprint("retried-", i, "-", j), lease: testLeaseID(2*i + j)}
+					r.held = r.second.Post(r.path(), "ttl", "5m", "owner", "holder").Want(t, 201).Body
+					clients = append(clients, r)
+				}
+				o.run(clients)
+				clients[0].awaitFirstSidecar()
+				clients.each((*retryClient).wantHeldThenRelease)
+			})
+		}
+	})
+}
+
+// checkQueued returns an error unless the client is the only waiter.
+func (r *retryClient) checkQueued() error {
+	a := r.second.Get(r.path())
+	if a.Status != 200 || len(a.Body.Queue) != 1 || a.Body.Queue[0].Owner != "client" {
+		return fmt.Errorf("%s", a)
+	}
+	return nil
+}
+
+// awaitFirstSidecar waits until the first sidecar serves requests again.
+func (r *retryClient) awaitFirstSidecar() {
+	r.t.Helper()
+	r.first.AwaitReady()
+	chaos.Until(r.t, 15*time.Second, "the first sidecar to take commands", func() error {
+		if a := r.first.Post("/v1/locks/"+r.lock+"-unrelated", "ttl", "1s"); a.Status != 201 && a.Status != 423 {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+}
+
+// wantConsistently checks that a condition keeps holding for a short period.
+func (r *retryClient) wantConsistently(what string, check func() error) {
+	r.t.Helper()
+	const duration = 500 * time.Millisecond // ample time for a healthy sidecar to act on a disconnect
+	ticker := time.NewTicker(20 * time.Millisecond)
+	defer ticker.Stop()
+	for end := time.Now().Add(duration); time.Now().Before(end); <-ticker.C {
+		if err := check(); err != nil {
+			r.t.Fatalf("not %s any more: %v", what, err)
+		}
+	}
+}
+
+// wantHeldThenRelease checks that the second attempt keeps the lock regardless of the first, and that giving it up
+// frees the lock promptly.
+func (r *retryClient) wantHeldThenRelease() {
+	r.t.Helper()
+	r.wantConsistently("held", func() error {
+		a := r.second.Get(r.path())
+		if h := a.Body.Holders; a.Status != 200 || len(h) != 1 || h[0].Token != r.token {
+			return fmt.Errorf("%s, want token %d", a, r.token)
+		}
+		return nil
+	})
+	next := make(chan chaos.Answer, 1)
+	go func() { next <- r.second.Post(r.path(), "ttl", "60s", "wait", "50s", "owner", "next") }()
+	awaitQueue(r.t, r.second, r.lock, "next")
+	term, closed := highestTerm(r.cluster), time.Now()
+	if r.hold {
+		if f := r.stream.WantOpen().Drain(); hasEvent(f, "lost") || hasEvent(f, "jeopardy") {
+			r.t.Errorf("the second attempt was told: %v", f)
+		}
+		r.stream.Close()
+	} else {
+		if a := r.second.Put(r.path(), "lease", r.lease).Want(r.t, 200); a.Body.Token != r.token {
+			r.t.Errorf("want token %d: %s", r.token, a)
+		}
+		closed = time.Now()
+		r.second.Delete(r.path(), "lease", r.lease).Want(r.t, 200)
+	}
+	a := (<-next).Want(r.t, 201)
+	wantPrompt(r.t, r.cluster, term, closed, a.Got, "the next grant after the second attempt had let go")
+	r.second.Delete(r.path(), "lease", a.Body.Lease).Want(r.t, 200)
+}

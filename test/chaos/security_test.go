@@ -1,0 +1,409 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/apitest"
+	"github.com/sidelock/sidelock/test/support/openapicheck"
+	"github.com/sidelock/sidelock/test/support/testca"
+)
+
+// reloadTimeout is how long a changed file may take to be reloaded.
+const reloadTimeout = 15 * time.Second
+
+// securedNode is a single-node cluster whose API requires TLS and API keys.
+type securedNode struct {
+	*chaos.Node
+	t                                      *testing.T
+	ca                                     *testca.CA
+	cert, key, keys, clientKeyFile, socket string // file paths
+}
+
+func startSecuredNode(t *testing.T, keysFile string) *securedNode {
+	t.Helper()
+	dir := chaos.ShortDir(t)
+	in := func(name string) string { return filepath.Join(dir, name) }
+	w := &securedNode{t: t, ca: testca.New(t), cert: in("cert"), key: in("key"), keys: in("keys"), clientKeyFile: in("mine"),
+		socket: in("s")}
+	w.newCertificate()
+	w.write(w.keys, keysFile)
+	w.Node = chaos.Plan(t, 1, "--api-tls-cert", w.cert, "--api-tls-key", w.key, "--api-access-file", w.keys, "--api-socket",
+		w.socket, "--log-level", "debug").Nodes[0]
+	w.Start()
+	w.awaitReady()
+	return w
+}
+
+func (w *securedNode) awaitReady() {
+	w.t.Helper()
+	chaos.Until(w.t, 30*time.Second, "the sidecar to be ready", func() error {
+		_, err := admin.New(w.client(client.WithRetryFor(0))).GetJSON(w.t.Context(), "/readyz", nil)
+		return err
+	})
+}
+
+func (w *securedNode) write(path, content string) {
+	w.t.Helper()
+	if err := os.WriteFile(path+".new", []byte(content), 0o600); err != nil {
+		w.t.Fatal(err)
+	}
+	if err := os.Rename(path+".new", path); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *securedNode) newCertificate() {
+	w.t.Helper()
+	cert, key := w.ca.Server(w.t)
+	w.write(w.cert, string(cert))
+	w.write(w.key, string(key))
+}
+
+func (w *securedNode) client(options ...client.Option) *client.Client {
+	w.t.Helper()
+	transport := &http.Transport{TLSClientConfig: w.tlsConfig()}
+	c, err := client.New("https://"+w.API, append([]client.Option{client.WithTransport(transport)}, options...)...)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// tlsConfig returns the TLS configuration for clients. It sets ServerName because the certificates do not cover the
+// test's addresses.
+func (w *securedNode) tlsConfig() *tls.Config {
+	return &tls.Config{RootCAs: w.ca.Pool(), ServerName: "localhost"}
+}
+
+// serial returns the serial number of the certificate that the node presents.
+func (w *securedNode) serial() string {
+	w.t.Helper()
+	conn, err := tls.Dial("tcp", w.API, w.tlsConfig())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	defer conn.Close()
+	return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
+}
+
+func keyEntry(name, key string) string {
+	return fmt.Sprintf("  - {name: %s, key: %s, verbs: [read, write], prefixes: [job]}\n", name, key)
+}
+
+const (
+	oldKey = "old-key-5c1d8e0f3a7b4926d1c8e5f2a9b3"
+	newKey = "new-key-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"
+)
+
+func TestPeerPort_KeysAndNoSecret_StaysClosed(t *testing.T) {
+	t.Parallel()
+	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
+	if conn, err := net.Dial("tcp", w.Peer); err == nil {
+		conn.Close()
+		t.Error("a user of this machine can join the group without an API key")
+	}
+	w.write(w.clientKeyFile, oldKey)
+	if _, err := w.client(client.WithAPIKeyFile(w.clientKeyFile)).TryLock(t.Context(), "job",
+		client.LockOptions{TTL: time.Minute}); err != nil {
+		t.Error(err)
+	}
+	if ran := w.Command("doctor"); !strings.Contains(ran.Stdout, "the peer port stays closed") {
+		t.Errorf("%+v", ran)
+	}
+}
+
+func TestPeerPort_KeysAddedToMember_FailsToStart(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 3).Nodes[0]
+	n.Kill()
+	keys := filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(keys, []byte("keys:\n"+keyEntry("job", oldKey)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ran := n.Run("serve", "--node", n.Name, "--data-dir", n.Dir, "--api-addr", n.API, "--peer-addr", n.Peer,
+		"--api-access-file", keys)
+	if ran.Code != 1 || !strings.Contains(ran.Stderr, "belongs to a group with other members") {
+		t.Errorf("it ended with %d: %s", ran.Code, ran.Stderr)
+	}
+}
+
+// TestHold_KeyAndCertificateRotated_KeepsLock rotates the API key and the certificate while the sidecar and its
+// client are running.
+func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
+	t.Parallel()
+	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
+	w.write(w.clientKeyFile, oldKey)
+	ours := w.client(client.WithAPIKeyFile(w.clientKeyFile))
+	hold, err := ours.Lock(t.Context(), "job", client.LockOptions{TTL: 5 * time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stale := w.client(client.WithAPIKey(oldKey), client.WithRetryFor(0))
+
+	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey))
+	chaos.Until(t, reloadTimeout, "the new key to be good", func() error {
+		_, err := admin.New(w.client(client.WithAPIKey(newKey), client.WithRetryFor(0))).GetLock(t.Context(), "job")
+		return err
+	})
+	before := w.serial()
+	w.newCertificate()
+	w.write(w.clientKeyFile, newKey)
+	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey))
+	chaos.Until(t, reloadTimeout, "the old key to be refused", func() error {
+		if _, err := admin.New(stale).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
+			return fmt.Errorf("it is answered %v", err)
+		}
+		return nil
+	})
+	chaos.Until(t, reloadTimeout, "the new certificate to be shown", func() error {
+		if w.serial() == before {
+			return errors.New("the old one is")
+		}
+		return nil
+	})
+	if hold.Context().Err() != nil {
+		t.Fatalf("the hold is lost: %v", context.Cause(hold.Context()))
+	}
+	// The lock is still held, with the new key, a full TTL after the stream that used the old key was closed.
+	select {
+	case <-hold.Context().Done():
+		t.Fatalf("the hold is lost: %v", context.Cause(hold.Context()))
+	case <-time.After(6 * time.Second):
+	}
+	state, err := admin.New(ours).GetLock(t.Context(), "job")
+	if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != hold.Token() {
+		t.Errorf("%+v %v", state, err)
+	}
+	past, err := admin.New(ours).History(t.Context(), client.KindLock, "job")
+	if err != nil || len(past.Notable) != 0 {
+		t.Errorf("%+v %v", past, err)
+	}
+
+	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey)+"  - broken\n")
+	chaos.Until(t, reloadTimeout, "the broken file to be named", func() error {
+		if text := w.Log(); !strings.Contains(text, "level=ERROR") ||
+			!strings.Contains(text, "line 3: not YAML, a field that is unknown") {
+			return errors.New("the log says nothing of it")
+		}
+		return nil
+	})
+	if _, err := admin.New(ours).GetLock(t.Context(), "job"); err != nil {
+		t.Errorf("after a broken file: %v", err)
+	}
+	if err := hold.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+	for _, secret := range []string{oldKey, newKey} {
+		if strings.Contains(w.Log(), secret) {
+			t.Error("the log has a secret")
+		}
+	}
+}
+
+// TestAPIKeys_WhileDraining_AreReloaded checks that a draining sidecar reloads its keys, since it may keep serving
+// for as long as an hour.
+func TestAPIKeys_WhileDraining_AreReloaded(t *testing.T) {
+	t.Parallel()
+	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey))
+	ours, other := w.client(client.WithAPIKey(oldKey)), w.client(client.WithAPIKey(newKey), client.WithRetryFor(0))
+	hold, err := ours.Lock(t.Context(), "job", client.LockOptions{TTL: 5 * time.Second})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.Terminate()
+	chaos.Until(t, reloadTimeout, "the sidecar to drain", func() error {
+		if !strings.Contains(w.Log(), "waiting for clients to release") {
+			return errors.New("it does not say so")
+		}
+		return nil
+	})
+	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey))
+	chaos.Until(t, reloadTimeout, "the key that was removed to be refused", func() error {
+		if _, err := admin.New(other).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
+			return fmt.Errorf("it is answered %v", err)
+		}
+		return nil
+	})
+	if err := hold.Release(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestHold_TLSClientDies_ReleasesImmediately closes the TCP connection without a TLS close_notify alert, as the
+// kernel does when a process dies.
+func TestHold_TLSClientDies_ReleasesImmediately(t *testing.T) {
+	t.Parallel()
+	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
+	sockets := make(chan net.Conn, 1)
+	dying, err := client.New("https://"+w.API, client.WithAPIKey(oldKey), client.WithTransport(&http.Transport{
+		TLSClientConfig: w.tlsConfig(),
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
+			if err != nil {
+				return nil, err
+			}
+			select {
+			case sockets <- c:
+				return c, nil
+			default: // a dead client does not reconnect
+				return nil, errors.Join(errors.New("dead"), c.Close())
+			}
+		},
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	first, err := dying.Lock(t.Context(), "job", client.LockOptions{TTL: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	socket, queued, next := <-sockets, make(chan struct{}, 10), make(chan *client.Lock, 1)
+	sockets <- socket // refill the channel so that further dials fail
+	go func() {
+		hold, err := w.client(client.WithAPIKey(oldKey)).Lock(t.Context(), "job",
+			client.LockOptions{OnQueued: func(int) { queued <- struct{}{} }})
+		if err != nil {
+			t.Error(err)
+		}
+		next <- hold
+	}()
+	<-queued
+	died := time.Now()
+	if err := socket.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if second := <-next; second != nil {
+		if took := time.Since(died); took > 2*time.Second || second.Token() <= first.Token() {
+			t.Errorf("granted to the next after %s, with token %d after %d", took, second.Token(), first.Token())
+		}
+		if err := second.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// TestAuthorization_RealProcess_ReturnsExpectedResponses runs the API's table of authorization test cases against a
+// real process.
+func TestAuthorization_RealProcess_ReturnsExpectedResponses(t *testing.T) {
+	t.Parallel()
+	w := startSecuredNode(t, apitest.KeysFile)
+	check, err := openapicheck.New(api.OpenAPI())
+	if err != nil {
+		t.Fatal(err)
+	}
+	apitest.KeyInput(t, func() (net.Conn, error) {
+		return tls.Dial("tcp", w.API, w.tlsConfig())
+	}, check)
+	for _, key := range apitest.Secrets() {
+		if strings.Contains(w.Log(), key) {
+			t.Error("the log has a key")
+		}
+	}
+	if a := w.Admin("GET", "/v1/cluster"); a.Status != 200 {
+		t.Errorf("the administrators' socket wants a key: %s", a)
+	}
+}
+
+// TestAPISocket_PermissionsAndReuse checks that only the sidecar's user and group can use the API socket, and that a
+// stale socket is replaced but a live one is not.
+func TestAPISocket_PermissionsAndReuse(t *testing.T) {
+	t.Parallel()
+	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
+	ask := func() error {
+		c, err := client.New("unix://"+w.socket, client.WithAPIKey(oldKey), client.WithRetryFor(0))
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		_, err = admin.New(c).GetLock(t.Context(), "job")
+		return err
+	}
+	if err := ask(); err != nil {
+		t.Error(err)
+	}
+	info, err := os.Stat(w.socket)
+	if err != nil || info.Mode() != fs.ModeSocket|0o660 {
+		t.Fatalf("%v %v", info.Mode(), err)
+	}
+	w.Kill()
+	if _, err := os.Stat(w.socket); err != nil {
+		t.Fatalf("a killed process took its socket along: %v", err)
+	}
+	w.Start()
+	w.awaitReady()
+	if err := ask(); err != nil {
+		t.Errorf("after a restart: %v", err)
+	}
+
+	other := chaos.Plan(t, 1, "--api-socket", w.socket).Nodes[0]
+	other.Start()
+	if code := other.Wait(); code != 1 || !strings.Contains(other.Log(), "somebody listens on "+w.socket) ||
+		!strings.Contains(other.Log(), "--api-socket") {
+		t.Errorf("a second process on the socket ended with %d", code)
+	}
+	if err := ask(); err != nil {
+		t.Errorf("after another has tried: %v", err)
+	}
+	file := filepath.Join(filepath.Dir(w.socket), "precious")
+	w.write(file, "data")
+	third := chaos.Plan(t, 1, "--api-socket", file).Nodes[0]
+	third.Start()
+	if code := third.Wait(); code != 1 || !strings.Contains(third.Log(), "no socket: it is left alone") {
+		t.Errorf("a file in place of the socket: ended with %d", code)
+	}
+	if content, err := os.ReadFile(file); err != nil || string(content) != "data" {
+		t.Errorf("the file has %q: %v", content, err)
+	}
+	w.Terminate()
+	if code := w.Wait(); code != 0 {
+		t.Errorf("ended with %d", code)
+	}
+}
+
+func TestStartup_InvalidKeysOrCertificate_Fails(t *testing.T) {
+	t.Parallel()
+	dir, ca := t.TempDir(), testca.New(t)
+	write := func(name, content string) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	cert, key := ca.Server(t)
+	_, otherKey := ca.Server(t)
+	for want, args := range map[string][]string{
+		"the file has 0 keys":         {"--api-access-file", write("empty.yaml", "{}")},
+		"`key` must be 32 to 256":     {"--api-access-file", write("short.yaml", "keys:\n  - {name: a, key: topsecret, verbs: [read], prefixes: [a]}")},
+		"private key does not match":  {"--api-tls-cert", write("cert", string(cert)), "--api-tls-key", write("key", string(otherKey))},
+		"failed to find any PEM data": {"--api-tls-cert", write("junk", "junk"), "--api-tls-key", write("key2", string(key))},
+	} {
+		n := chaos.Plan(t, 1, args...).Nodes[0]
+		n.Start()
+		if code := n.Wait(); code != 1 || !strings.Contains(n.Log(), want) || !strings.Contains(n.Log(), args[0]) ||
+			strings.Contains(n.Log(), "topsecret") {
+			t.Errorf("%s: ended with %d: %s", want, code, n.Log())
+		}
+		if _, err := os.Stat(n.Dir); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s: something was opened before: %v", want, err)
+		}
+	}
+}

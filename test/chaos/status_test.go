@@ -1,0 +1,63 @@
+//go:build e2e
+
+package chaos_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// wantStatus waits until `sidelock status` for n exits with the given code and prints all of the words.
+func wantStatus(t *testing.T, n *chaos.Node, code int, words ...string) {
+	t.Helper()
+	chaos.UntilSeldom(t, 30*time.Second, fmt.Sprintf("%s to say %q", n.Name, words), func() error {
+		r := n.Run("status", "--server", n.API)
+		for _, w := range words {
+			if r.Code != code || !strings.Contains(r.Stdout, w) {
+				return fmt.Errorf("exit code %d, no %q in\n%s%s", r.Code, w, r.Stdout, r.Stderr)
+			}
+		}
+		return nil
+	})
+}
+
+// A node that is paused or has a different secret must not be reported as merely "unreachable".
+func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
+	t.Parallel()
+	f := credentialFiles{t, t.TempDir()}
+	g := chaos.Start(t, 3, f.secret("ours")...)
+	odd := g.Others(g.Leader())[0]
+	other := g.Others(odd)[0]
+	odd.Pause()
+	wantStatus(t, other, 3, odd.Name+" takes connections and does not answer: it is paused")
+	odd.Resume()
+	wantStatus(t, other, 0, "healthy: 3 voters")
+
+	odd.Terminate()
+	wantStatus(t, other, 3, odd.Name+" was stopped in order")
+	odd.Start(f.secret("theirs")...)
+	wantStatus(t, odd, 1, "stopped: the other voters run, and refuse this sidecar", "and this sidecar another: copy it",
+		"the same --peer-secret-file")
+	wantStatus(t, other, 3, "copy it from here to "+odd.Name,
+		odd.Name+" runs, and it and this sidecar refuse each other", "comes from another secret")
+	if a := odd.Get("/readyz"); !strings.Contains(a.String(), "comes from another secret") {
+		t.Errorf("/readyz does not name the secret: %s", a)
+	}
+}
+
+// A sidecar can reach the others although they cannot reach it, for example through a firewall.
+func TestStatus_PeerPortClosed_ReportedByEveryNode(t *testing.T) {
+	t.Parallel()
+	g := chaos.Start(t, 3)
+	odd := g.Others(g.Leader())[0]
+	odd.Terminate()
+	odd.Wait()
+	odd.Start("--peer-advertise", "127.0.0.1:1")
+	for _, n := range g.Nodes {
+		wantStatus(t, n, 0, odd.Name+" takes no new connections from ")
+	}
+}

@@ -1,0 +1,134 @@
+package chaos
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"testing"
+	"time"
+)
+
+// Next returns the next frame. Buffered frames are returned before the error that terminated the stream.
+//
+// The error is ErrQuiet if no frame arrives in time, ErrClosedHere if the test closed the stream, and io.EOF if the
+// sidecar closed it gracefully. Any other error describes why the stream broke.
+func (s *Stream) Next(timeout time.Duration) (Frame, error) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	for {
+		s.mu.Lock()
+		if len(s.frames) > 0 {
+			f := s.frames[0]
+			s.frames = s.frames[1:]
+			s.mu.Unlock()
+			return f, nil
+		}
+		endErr := s.endErr
+		s.mu.Unlock()
+		if endErr != nil {
+			s.notify() // wake other waiting goroutines
+			return Frame{}, endErr
+		}
+		select {
+		case <-s.changed:
+		case <-timer.C:
+			return Frame{}, ErrQuiet
+		}
+	}
+}
+
+// Await returns the next frame of one of the given kinds, discarding any frames before it. It fails the test if none
+// arrives in time.
+func (s *Stream) Await(timeout time.Duration, kinds ...string) Frame {
+	s.t.Helper()
+	f, _ := s.AwaitAll(timeout, kinds...)
+	return f
+}
+
+// AwaitAll is like Await, but also returns the preceding frames.
+func (s *Stream) AwaitAll(timeout time.Duration, kinds ...string) (found Frame, before []Frame) {
+	s.t.Helper()
+	for deadline := time.Now().Add(timeout); ; {
+		f, err := s.Next(time.Until(deadline))
+		if err != nil {
+			s.t.Fatalf("%s\nno %v within %s: %v; what came: %v", s.Answer, kinds, timeout, err, before)
+		}
+		if slices.Contains(kinds, f.Event) {
+			return f, before
+		}
+		before = append(before, f)
+	}
+}
+
+// Ended waits for the stream to terminate and returns the remaining frames and the terminal error, which is io.EOF if
+// the sidecar closed the stream gracefully. It fails the test if the stream is still open after the timeout.
+func (s *Stream) Ended(timeout time.Duration) ([]Frame, error) {
+	s.t.Helper()
+	var last []Frame
+	for deadline := time.Now().Add(timeout); ; {
+		f, err := s.Next(time.Until(deadline))
+		switch {
+		case err == ErrQuiet:
+			s.t.Fatalf("%s\nstill open after %s; what came: %v", s.Answer, timeout, last)
+		case err != nil:
+			return last, err
+		}
+		last = append(last, f)
+	}
+}
+
+// Drain returns the buffered frames without blocking.
+func (s *Stream) Drain() []Frame {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	frames := s.frames
+	s.frames = nil
+	return frames
+}
+
+// Close closes the connection normally, like a client that has finished.
+func (s *Stream) Close() { s.close(false) }
+
+// Kill resets the connection, as the kernel does for a process that died with unread data.
+func (s *Stream) Kill() { s.close(true) }
+
+func (s *Stream) close(reset bool) {
+	s.finish(ErrClosedHere)
+	if s.conn == nil {
+		return
+	}
+	if tcp, ok := s.conn.(*net.TCPConn); ok && reset {
+		_ = tcp.SetLinger(0) // the connection may already be closed
+	}
+	s.conn.Close()
+}
+
+// WantOpen fails the test if the stream is no longer open.
+func (s *Stream) WantOpen() *Stream {
+	s.t.Helper()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.endErr != nil {
+		s.t.Fatalf("%s\nended: %v; frames not asked for: %v", s.Answer, s.endErr, s.frames)
+	}
+	return s
+}
+
+// WantEOF fails the test unless err indicates that the sidecar closed the stream gracefully.
+func WantEOF(t interface {
+	Helper()
+	Errorf(string, ...any)
+}, err error) {
+	t.Helper()
+	if err != io.EOF {
+		t.Errorf("the sidecar ends a stream in order: %v", fmt.Sprint(err))
+	}
+}
+
+// Begun fails the test unless the stream was opened with status 200.
+func (s *Stream) Begun(t testing.TB) *Stream {
+	t.Helper()
+	s.Want(t, 200)
+	return s
+}

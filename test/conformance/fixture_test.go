@@ -1,0 +1,188 @@
+//go:build e2e
+
+package conformance
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/client/clienttest"
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// faultInjector injects faults into the sidecar that the programs use.
+type faultInjector interface {
+	hang()
+	restart(meanwhile func()) // kills the sidecar and restarts it after at least a second
+	forceRelease(lock string, token uint64)
+}
+
+// fixture is the environment of one test. The programs use the sidecar at url, and competitor is a client of a
+// different sidecar.
+type fixture struct {
+	faultInjector
+	t          *testing.T
+	url        string
+	competitor *client.Client
+}
+
+// forEachBackend runs test twice: against real sidecars with the programs of all languages, and against clienttest
+// with the Go program.
+func forEachBackend(t *testing.T, test func(f *fixture, all []*program)) {
+	t.Parallel()
+	t.Run("real", func(t *testing.T) {
+		t.Parallel()
+		nodes := chaos.Start(t, 3)
+		f := newFixture(t, &realSidecar{t, nodes.Nodes[0]}, "http://"+nodes.Nodes[0].API, "http://"+nodes.Nodes[1].API)
+		test(f, startAll(t, f.url))
+	})
+	if *customProgram != "" {
+		return
+	}
+	t.Run("clienttest", func(t *testing.T) {
+		t.Parallel()
+		s := clienttest.New(t)
+		first, second := httptest.NewServer(s), httptest.NewServer(s.Beside())
+		t.Cleanup(func() {
+			s.Start()
+			first.CloseClientConnections()
+			first.Close()
+			second.CloseClientConnections()
+			second.Close()
+		})
+		f := newFixture(t, fakeSidecar{s}, first.URL, second.URL)
+		test(f, []*program{start(t, language{"go", []string{os.Args[0]}}, []string{"SIDELOCK_SERVER=" + f.url})})
+	})
+}
+
+func newFixture(t *testing.T, s faultInjector, url, other string) *fixture {
+	c, err := client.New(other, client.WithOwner("rival"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &fixture{s, t, url, c}
+}
+
+// startCompetitor queues for a lock or, if lead is set, campaigns in an election. The returned channel receives the
+// time of the grant, which is then released immediately.
+func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
+	f.t.Helper()
+	granted, queued := make(chan time.Time, 1), make(chan struct{})
+	signalQueued := sync.OnceFunc(func() { close(queued) })
+	o := client.HoldOptions{OnQueued: func(int) { signalQueued() }}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	type held interface {
+		Release(ctx context.Context) error
+	}
+	go func() {
+		defer cancel()
+		var l held
+		var err error
+		if lead {
+			l, err = f.competitor.Campaign(ctx, name, "", o)
+		} else {
+			l, err = f.competitor.Lock(ctx, name, client.LockOptions{OnQueued: o.OnQueued})
+		}
+		granted <- time.Now()
+		if err != nil {
+			f.t.Errorf("the rival for %s: %v", name, err)
+			return
+		}
+		_ = l.Release(ctx)
+	}()
+	select {
+	case <-queued:
+	case <-ctx.Done():
+		f.t.Fatalf("the rival does not wait for %s", name)
+	}
+	return granted
+}
+
+// holderCount returns the number of holders of a lock.
+func (f *fixture) holderCount(lock string) int {
+	f.t.Helper()
+	state, err := admin.New(f.competitor).GetLock(f.t.Context(), lock)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return len(state.Holders)
+}
+
+// realSidecar is a sidecar process.
+type realSidecar struct {
+	t *testing.T
+	*chaos.Node
+}
+
+func (r *realSidecar) hang() {
+	r.t.Cleanup(r.Resume)
+	r.Pause()
+}
+
+func (r *realSidecar) restart(meanwhile func()) {
+	r.Kill()
+	meanwhile()
+	r.serveErrors(time.Second)
+	r.Start()
+	r.AwaitReady()
+}
+
+// serveErrors listens on the sidecar's address for d and responds to every request with an error, as a load balancer
+// would.
+func (r *realSidecar) serveErrors(d time.Duration) {
+	l, err := net.Listen("tcp", r.API)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		switch time.Now().UnixNano() % 3 {
+		case 0:
+			w.WriteHeader(http.StatusBadGateway)
+			_, _ = io.WriteString(w, "<html>Bad gateway</html>")
+		case 1:
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = io.WriteString(w, `{"code":"not_ready","title":"Not ready yet","status":503,"retryable":true}`)
+		case 2:
+			w.WriteHeader(http.StatusTooManyRequests)
+			_, _ = io.WriteString(w, `{"code":"overloaded","title":"Too much at once","status":429,"retryable":true}`)
+		}
+	})}
+	go func() { _ = s.Serve(l) }()
+	<-time.After(d)
+	_ = s.Close()
+}
+
+func (r *realSidecar) forceRelease(lock string, token uint64) {
+	c, err := client.New("unix://" + filepath.Join(r.Dir, "admin.sock"))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := admin.New(c).ForceRelease(r.t.Context(), client.KindLock, lock, token, "stuck", false); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// fakeSidecar is an in-process sidecar from package clienttest.
+type fakeSidecar struct{ s *clienttest.Sidecar }
+
+func (f fakeSidecar) hang() { f.s.Hang() }
+
+func (f fakeSidecar) restart(meanwhile func()) {
+	f.s.Stop()
+	meanwhile()
+	<-time.After(time.Second)
+	f.s.Start()
+}
+
+func (f fakeSidecar) forceRelease(lock string, _ uint64) { f.s.ForceRelease(lock) }

@@ -1,0 +1,289 @@
+//go:build e2e
+
+package docker_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+)
+
+var image = flag.String("image", "", "test this image instead of building one")
+
+// runCommand runs a program to completion and returns its standard output.
+func runCommand(t testing.TB, dir string, env []string, name string, args ...string) (string, error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if err := cmd.Run(); err != nil {
+		return stdout.String(), fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, stdout.String(),
+			stderr.String())
+	}
+	return stdout.String(), nil
+}
+
+func mustRun(t testing.TB, name string, args ...string) string {
+	t.Helper()
+	out, err := runCommand(t, "", nil, name, args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(out)
+}
+
+// ensureBaseImage builds a stand-in for the named public image from files on this machine, unless the image is
+// already present. The tests never pull images.
+func ensureBaseImage(t *testing.T, name string, changes []string, add func(*layer)) {
+	t.Helper()
+	if _, err := runCommand(t, "", nil, "docker", "image", "inspect", name); err == nil {
+		t.Logf("%s is here already", name)
+		return
+	}
+	t.Logf("%s is made of files of this machine: no image is pulled", name)
+	args := []string{"import"}
+	for _, c := range changes {
+		args = append(args, "--change", c)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	cmd := exec.CommandContext(ctx, "docker", append(args, "-", name)...)
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cancel() // abort the import, so that the next run finds no partial image
+		cmd.Wait()
+		mustRun(t, "docker", "image", "rm", "--force", name)
+	})
+	l := &layer{t: t, w: tar.NewWriter(in), added: map[string]bool{}}
+	add(l)
+	if err := errors.Join(l.w.Close(), in.Close(), cmd.Wait()); err != nil {
+		t.Fatalf("docker import %s: %v\n%s", name, err, out.String())
+	}
+}
+
+// layer is an image file system under construction.
+type layer struct {
+	t     *testing.T
+	w     *tar.Writer
+	added map[string]bool
+}
+
+func (l *layer) addDir(name string, mode int64) {
+	l.write(&tar.Header{Typeflag: tar.TypeDir, Name: strings.Trim(name, "/") + "/", Mode: mode}, nil)
+}
+
+// addPrograms adds each program as /bin/NAME, and its shared libraries at their original paths.
+func (l *layer) addPrograms(names ...string) {
+	l.t.Helper()
+	for _, name := range names {
+		path, err := exec.LookPath(name)
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		l.addFile(path, "/bin/"+filepath.Base(name))
+		libs, err := runCommand(l.t, "", nil, "ldd", path)
+		if err != nil {
+			continue // statically linked
+		}
+		for word := range strings.FieldsSeq(libs) {
+			if filepath.IsAbs(word) {
+				l.addFile(word, word)
+			}
+		}
+	}
+}
+
+// addFile adds the local file from to the layer as name.
+func (l *layer) addFile(from, name string) {
+	l.t.Helper()
+	if l.added[name] {
+		return
+	}
+	l.added[name] = true
+	info, err := os.Stat(from)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	f, err := os.Open(from)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer f.Close()
+	l.write(&tar.Header{Typeflag: tar.TypeReg, Name: strings.TrimPrefix(name, "/"), Mode: int64(info.Mode().Perm()),
+		Size: info.Size()}, f)
+}
+
+func (l *layer) write(h *tar.Header, content io.Reader) {
+	l.t.Helper()
+	if err := l.w.WriteHeader(h); err != nil {
+		l.t.Fatal(err)
+	}
+	if content == nil {
+		return
+	}
+	if _, err := io.Copy(l.w, content); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// addTree adds a directory, omitting what builds do not read: tests, test data and the source of Go's own commands.
+// This saves time, because the engine compares all files of the image after each build step.
+func (l *layer) addTree(from, name string) {
+	l.t.Helper()
+	err := filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() && (e.Name() == "testdata" || strings.HasSuffix(path, "/src/cmd")) {
+			return fs.SkipDir
+		}
+		if err == nil && e.Type().IsRegular() && !strings.HasSuffix(path, "_test.go") {
+			l.addFile(path, name+strings.TrimPrefix(path, from))
+		}
+		return err
+	})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// ensureGoImage provides the image that the Dockerfile's build stage uses.
+func ensureGoImage(t *testing.T) {
+	t.Helper()
+	ensureBaseImage(t, "golang:1.26", []string{"ENV PATH=/usr/local/go/bin",
+		"ENV HOME=/root GOPATH=/go GOCACHE=/go/cache GOTOOLCHAIN=local"}, func(l *layer) {
+		l.addDir("/tmp", 0o1777)
+		root := strings.TrimSpace(mustRun(t, "go", "env", "GOROOT"))
+		for _, name := range []string{"VERSION", "go.env"} {
+			l.addFile(filepath.Join(root, name), "/usr/local/go/"+name)
+		}
+		for _, name := range []string{"bin", "src", "pkg/include", "pkg/tool/" + runtime.GOOS + "_" + runtime.GOARCH} {
+			if _, err := os.Stat(filepath.Join(root, name)); err == nil {
+				l.addTree(filepath.Join(root, name), "/usr/local/go/"+name)
+			}
+		}
+		addBuildCache(t, l)
+	})
+}
+
+// addBuildCache compiles sidelock's packages on this machine with the Dockerfile's flags, and adds them
+// to the layer as its Go build cache. Otherwise every run would compile them again in the container.
+func addBuildCache(t *testing.T, l *layer) {
+	t.Helper()
+	env := []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -tags=nomsgpack"}
+	packages, err := runCommand(t, "../..", env, "go", "list", "-export", "-deps", "-f", "{{.Export}}", ".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cache := mustRun(t, "go", "env", "GOCACHE")
+	add := func(path string) { l.addFile(path, "/go/cache"+strings.TrimPrefix(path, cache)) }
+	outputs := map[string]bool{}
+	for path := range strings.FieldsSeq(packages) {
+		add(path)
+		outputs[strings.TrimSuffix(filepath.Base(path), "-d")] = true
+	}
+	// The go command finds an output through an index entry of the form "v1 ACTION OUTPUT SIZE TIME".
+	index, err := filepath.Glob(filepath.Join(cache, "*", "*-a"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range index {
+		entry, _ := os.ReadFile(path) // a missing entry only costs a compilation
+		if fields := strings.Fields(string(entry)); len(fields) > 2 && outputs[fields[2]] {
+			add(path)
+		}
+	}
+}
+
+// ensureCurlImage provides the image for the example applications, which need a shell and curl.
+func ensureCurlImage(t *testing.T) {
+	t.Helper()
+	ensureBaseImage(t, "curlimages/curl:8.16.0", []string{"ENV PATH=/bin"}, func(l *layer) {
+		l.addDir("/tmp", 0o1777)
+		l.addPrograms("sh", "curl", "sleep", "head", "base64", "mv", "chown")
+	})
+}
+
+func ensurePrometheusImage(t *testing.T) {
+	t.Helper()
+	ensureBaseImage(t, "prom/prometheus:v3.5.0", []string{"ENTRYPOINT [\"/bin/prometheus\"]"},
+		func(l *layer) { l.addPrograms("prometheus") })
+}
+
+// copySource copies the repository's non-ignored files to a temporary directory and vendors the dependencies, so that
+// the build downloads nothing.
+func copySource(t *testing.T) string {
+	t.Helper()
+	root := mustRun(t, "git", "rev-parse", "--show-toplevel")
+	dir := t.TempDir()
+	for name := range strings.SplitSeq(mustRun(t, "git", "-C", root, "ls-files", "--cached", "--others",
+		"--exclude-standard"), "\n") {
+		content, err := os.ReadFile(filepath.Join(root, name))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // deleted, but not yet committed
+		}
+		if err == nil {
+			err = os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755)
+		}
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, name), content, 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := runCommand(t, dir, nil, "go", "mod", "vendor"); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+const (
+	version       = "v0.0.0-test"
+	commit        = "0123456789abcdef"
+	buildStageTag = "sidelock:test-build"
+)
+
+// buildImage builds the image from the current source, unless -image is set.
+func buildImage(t *testing.T) {
+	t.Helper()
+	if *image != "" {
+		return
+	}
+	*image = "sidelock:test"
+	ensureGoImage(t)
+	t.Cleanup(func() {
+		mustRun(t, "docker", "image", "rm", "--force", *image, buildStageTag)
+		*image = ""
+	})
+	dir := copySource(t)
+	// Tag the build stage, or every run would leave a dangling image behind.
+	for _, args := range [][]string{{"--target", "build", "--tag", buildStageTag}, {"--tag", *image}} {
+		args = append([]string{"build", "--build-arg", "VERSION=" + version, "--build-arg", "COMMIT=" + commit},
+			append(args, dir)...)
+		out, err := runCommand(t, "", []string{"DOCKER_BUILDKIT=0"}, "docker", args...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Logf("%d lines of the build's log", strings.Count(out, "\n"))
+	}
+}

@@ -1,0 +1,160 @@
+package lint
+
+import (
+	"bytes"
+	"fmt"
+	"go/build/constraint"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// testCommand matches a go test command, and the directory of a preceding cd command.
+var testCommand = regexp.MustCompile("(?:cd ([^ `]+) && )?go test ([^`\n]*)")
+
+// testName matches a test name or a prefix of one.
+var testName = regexp.MustCompile(`\bTest[A-Z]\w*`)
+
+// checkDocumentedTests reports test names in Markdown pages that do not exist, and commands whose -run, -fuzz or
+// -bench pattern matches no test. Such a command would run nothing and still report success.
+func checkDocumentedTests(t *sourceTree, report reportFunc) {
+	for p, text := range t.texts {
+		if !strings.HasSuffix(p, ".md") {
+			continue
+		}
+		for n, line := range strings.Split(string(text), "\n") {
+			for _, name := range testName.FindAllString(line, -1) {
+				if !t.hasTest(".", []string{"./..."}, allTags, "Test", "^"+name) {
+					report(fmt.Sprintf("%s:%d", p, n+1), "there is no test %s", name)
+				}
+			}
+			for _, m := range testCommand.FindAllStringSubmatch(line, -1) {
+				for _, problem := range t.unmatchedPatterns(m[1], m[2]) {
+					report(fmt.Sprintf("%s:%d", p, n+1), "%s", problem)
+				}
+			}
+		}
+	}
+}
+
+// unmatchedPatterns returns a message for each pattern of a go test command that matches no test when the command is
+// run in dir.
+func (t *sourceTree) unmatchedPatterns(dir, command string) (problems []string) {
+	args := splitCommand(command)
+	var packages []string
+	for _, a := range args {
+		if strings.HasPrefix(a, "./") || a == "." {
+			packages = append(packages, a)
+		}
+	}
+	if len(packages) == 0 {
+		packages = []string{"."}
+	}
+	var tags []string
+	if m := tagsFlag.FindStringSubmatch(strings.Join(args, " ")); m != nil {
+		tags = strings.Split(m[1], ",")
+	}
+	if len(args) > 0 && !t.hasTest(path.Join(dir, "."), packages, tags, "Test|Example|Fuzz|Benchmark", "") {
+		return []string{fmt.Sprintf("%s has no tests with the build tags %v", strings.Join(packages, " "), tags)}
+	}
+	kinds := map[string]string{"-run": "Test|Example|Fuzz", "-fuzz": "Fuzz", "-bench": "Benchmark"}
+	for i, a := range args {
+		flag, pattern, joined := strings.Cut(a, "=")
+		if !joined && i+1 < len(args) {
+			pattern = args[i+1]
+		}
+		kind := kinds[flag]
+		if kind == "" || pattern == "^$" {
+			continue
+		}
+		for _, alt := range alternatives(pattern) {
+			if !t.hasTest(path.Join(dir, "."), packages, tags, kind, alt) {
+				problems = append(problems, fmt.Sprintf("%s %s matches nothing in %s with the build tags %v: "+
+					"go test would run nothing and report success", flag, alt, strings.Join(packages, " "), tags))
+			}
+		}
+	}
+	return problems
+}
+
+// splitCommand splits a command into words as a shell does, up to a comment or the next command.
+func splitCommand(s string) (words []string) {
+	for _, m := range regexp.MustCompile(`'([^']*)'|(\S+)`).FindAllStringSubmatch(s, -1) {
+		if strings.HasPrefix(m[2], "#") || m[2] == "&&" || m[2] == ";" {
+			return words
+		}
+		words = append(words, m[1]+m[2])
+	}
+	return words
+}
+
+// alternatives splits the top-level part of a test pattern at "|", so that each alternative can be checked
+// separately.
+func alternatives(pattern string) []string {
+	top, _, _ := strings.Cut(pattern, "/")
+	if strings.ContainsAny(top, "()") {
+		return []string{top}
+	}
+	return strings.Split(top, "|")
+}
+
+// hasTest reports whether one of the packages, built with the given tags, has a test that matches pattern. The test's
+// name must start with kind, a regular expression such as "Test|Example".
+func (t *sourceTree) hasTest(dir string, packages, tags []string, kind, pattern string) bool {
+	re, err := regexp.Compile(pattern)
+	if err != nil {
+		return false
+	}
+	ofKind := regexp.MustCompile("^(?:" + kind + ")")
+	for p, f := range t.tests {
+		if inPackages(path.Dir(p), dir, packages) && f.builtWith(tags) && slices.ContainsFunc(f.names, func(name string) bool {
+			return ofKind.MatchString(name) && re.MatchString(name)
+		}) {
+			return true
+		}
+	}
+	return false
+}
+
+// declaredTest matches the declaration of a test, example, fuzz test or benchmark.
+var declaredTest = regexp.MustCompile(`(?m)^func ((?:Test|Example|Fuzz|Benchmark)\w*)\(`)
+
+// allTags are the build tags that enable tests.
+var allTags = []string{"e2e", "long", "knownfault", "nextrelease"}
+
+// tagsFlag finds the build tags of a go test command.
+var tagsFlag = regexp.MustCompile(`-tags[= ](\S+)`)
+
+// testFile describes a _test.go file.
+type testFile struct {
+	names      []string        // the tests that it declares
+	constraint constraint.Expr // its //go:build line; nil if it has none
+}
+
+func parseTestFile(src []byte) (f testFile) {
+	for _, m := range declaredTest.FindAllSubmatch(src, -1) {
+		f.names = append(f.names, string(m[1]))
+	}
+	first, _, _ := bytes.Cut(src, []byte("\n"))
+	f.constraint, _ = constraint.Parse(string(first)) // nil for any other line
+	return f
+}
+
+// builtWith reports whether the file is compiled on Linux with the given build tags.
+func (f testFile) builtWith(tags []string) bool {
+	return f.constraint == nil || f.constraint.Eval(func(tag string) bool {
+		return tag == "linux" || tag == "unix" || slices.Contains(tags, tag)
+	})
+}
+
+func inPackages(have, dir string, packages []string) bool {
+	for _, pkg := range packages {
+		base, deep := strings.CutSuffix(pkg, "...")
+		want := path.Join(dir, base)
+		if have == want || deep && (want == "." || strings.HasPrefix(have, want+"/")) {
+			return true
+		}
+	}
+	return false
+}

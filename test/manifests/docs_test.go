@@ -1,0 +1,83 @@
+package manifests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// docPages are the documentation pages that describe how to use the files in deploy/.
+var docPages = []string{"../../docs/kubernetes.md", "../../docs/operations.md"}
+
+var (
+	testNameRE = regexp.MustCompile("`(Test[A-Z]\\w+)`")
+	testFuncRE = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
+	envVarRE   = regexp.MustCompile(`SIDELOCK_[A-Z_]*[A-Z]`)
+	fileLinkRE = regexp.MustCompile(`\]\((\.\./deploy/[^)#]+)\)`)
+)
+
+// TestDocs_ReferencesExist checks that the tests, files and environment variables mentioned in the documentation
+// exist.
+func TestDocs_ReferencesExist(t *testing.T) {
+	tests, f := map[string]bool{}, loadServerFacts(t)
+	for _, dir := range []string{"../../test/chaos", "."} {
+		files, err := filepath.Glob(dir + "/*_test.go")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range files {
+			for _, m := range testFuncRE.FindAllStringSubmatch(readFile(t, file), -1) {
+				tests[m[1]] = true
+			}
+		}
+	}
+	for _, page := range docPages {
+		text := readFile(t, page)
+		for _, m := range testNameRE.FindAllStringSubmatch(text, -1) {
+			if !tests[m[1]] {
+				t.Errorf("%s: there is no %s", page, m[1])
+			}
+		}
+		for _, m := range fileLinkRE.FindAllStringSubmatch(text, -1) {
+			if _, err := os.Stat(filepath.Join("../../docs", m[1])); err != nil {
+				t.Errorf("%s: %v", page, err)
+			}
+		}
+		for _, name := range envVarRE.FindAllString(text, -1) {
+			if !f.flags[flagForEnv(name)] {
+				t.Errorf("%s: %s is no setting of serve", page, name)
+			}
+		}
+	}
+}
+
+// TestDockerfile_MatchesManifests checks that the image has the user that the manifests assume and the binary path
+// that the job and the documentation use. It also checks that the manifests override every sidelock variable that the
+// image sets.
+func TestDockerfile_MatchesManifests(t *testing.T) {
+	dockerfile := readFile(t, "../../Dockerfile")
+	w := buildVariant(t, "statefulset").workloads()[0]
+	c := w.sidecar().SecurityContext
+	for _, line := range []string{fmt.Sprintf("USER %d:%d", *c.RunAsUser, *c.RunAsGroup), `ENTRYPOINT ["/sidelock"]`} {
+		if !strings.Contains(dockerfile, "\n"+line+"\n") {
+			t.Errorf("the Dockerfile does not say %s", line)
+		}
+	}
+	for file, text := range map[string]string{
+		kubernetesDir + "/cronjob/job.yaml": "COPY --from=" + w.sidecar().Image + " /sidelock ",
+		nomadJobPath:                        fmt.Sprintf(`user   = "%d:%d"`, *c.RunAsUser, *c.RunAsGroup),
+		"../../docs/kubernetes.md":          "-- /sidelock status",
+	} {
+		if !strings.Contains(readFile(t, file), text) {
+			t.Errorf("%s does not say %s", file, text)
+		}
+	}
+	for _, m := range regexp.MustCompile(`SIDELOCK_(\w+)=`).FindAllStringSubmatch(dockerfile, -1) {
+		if w.setting(strings.ToLower(strings.ReplaceAll(m[1], "_", "-"))) == "" {
+			t.Errorf("the image sets SIDELOCK_%s, and the sidecar's container leaves it at that", m[1])
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package mutants
+
+// Bugs in nodes that have no replica.
+var proxyBugs = []mutant{
+	{"agents: events: a client resumes from now on", "httpapi/relay.go", "lastEventHeader: req.httpReq.Header[lastEventHeader], ", "", "./httpapi", "TestEvents_Proxy_RespondsLikeMember"},
+	{"agents: events: a silent member is followed on", "httpapi/relay.go", "conn.SetDeadline(time.Now().Add(relayIdleTimeout))", "conn.SetDeadline(time.Time{})", "./httpapi", "TestEvents_AllMembersUnreachable_RespondsInTime|TestEvents_UnreachableMember_ClosesProxyStream"},
+	{"agents: events: a key reaches every name", "httpapi/relay.go", ", scopeHeader: req.key.Scope()}", "}", "./httpapi", "TestACL_Events_ShowOnlyAllowedNames"},
+	{"agents: events: one member is asked", "httpapi/relay.go", "range req.api.node.EventSources()", "range req.api.node.EventSources()[:1]", "./httpapi", "TestEvents_Proxy_RespondsLikeMember"},
+	{"events: the state of a stopped replica is sent", "raftnode/events/subscription.go", "\t\t\t\treturn Delivery{}, ErrReplicaStopped\n\t\t\tdefault:\n", "				return d, nil\n			default:\n", "./raftnode/events", "Subscription"},
+	{"agents: health: another sidecar's resignation goes unnoticed", "raftnode/locks/submit.go", "s.cfg.BootTime, s.watchLeadership)", "s.cfg.BootTime, func(candidate, lease.Token) {})", "./raftnode", "TestProxy_ServesElections"},
+	{"agents: health: a forced release goes unnoticed", "raftnode/locks/leader_check.go", "a.Code != lease.StaleToken", "(a.Code != lease.StaleToken || true)", "./raftnode", "TestProxy_ServesElections"},
+	{"agents: health: a promotion denies leads", "raftnode/locks/election_cache.go", " && lead.token <= s.LastToken()", " && lead.token > 0", "./raftnode/locks", "TestElectionCache_OlderSnapshot_KeepsNewerLeaderships"},
+	{"agents: health: who answers without a Raft leader is lost", "raftnode/internal/membership/discovery.go", "\t\t\t\td.Peers.RecordProbe(a.Hello.NodeID, probedAt)\n", "", "./raftnode", "TestStatus_NoLeader_ProbesDetermineHealth"},
+	{"raft's forgotten entries are waited for", "raftnode/internal/replica/errors.go", "field.CanSet() &&", "field.CanSet() && false &&", "./raftnode/internal/replica", "TestFailOnShutdown_PendingEntry_ReturnsError"},
+	{"agents: drain waits for clients of no group", "raftnode/replication.go", "		return 0, true", "		return 1, true", "./test/chaos", "TestDrain_BeforeBootstrap_ExitsImmediately"},
+	{"agents: a silent Raft leader is waited for", "raftnode/internal/forward/client.go", "max(0, c.LeaderTimeout()", "max(checkInterval, c.LeaderTimeout()", "./raftnode", "TestProxy_LeaderFailover_RecoversQuickly"},
+	{"agents: the search for a leader waits for the dead", "raftnode/internal/membership/discovery.go", "\t\td.awaitLeaderChange(probing, leaderless, nil)\n\t\tcancel()\n", "", "./raftnode", "TestProxy_UnreachableVoter_DoesNotDelayLeaderDiscovery"},
+	{"agents: drain believes who does not lead", "raftnode/internal/forward/server.go", "	if l == nil {\n		return nil, replica.ErrNotLeader\n	}\n", "\tif l == nil {\n\t\treturn lease.Append(nil, &lease.Query{}), nil\n\t}\n", "./raftnode", "TestProxy_Drain_WaitsForClientLocks"},
+	{"agents: drain takes silence for nothing", "raftnode/locks/service.go", "count = max(remaining, 1)", "count = remaining", "./raftnode", "TestProxy_Drain_WaitsForClientLocks"},
+	{"broken link: no other way to the Raft leader is tried", "raftnode/internal/forward/client.go", "\tif !c.shouldRelay(leader, err) {\n", "\tif c.shouldRelay(leader, err) || true {\n", "./raftnode", "TestPartialPartition_Asymmetric_KeepsServing"},
+	{"broken link: the other way is used for good", "raftnode/internal/forward/client.go", "		case conn.Via != \"\" &&", "		case false &&", "./raftnode", "TestPartialPartition_FromLeader_RelaysRequests"},
+	{"broken link: a way that loses large packets is kept", "raftnode/internal/forward/client.go", ", conn.Via == \"\" && conn.leader == c.suspect", "", "./raftnode", "TestMTUBlackHole_ToLeader_KeepsLocks"},
+	{"broken link: the direct way is used again without a test", "raftnode/internal/forward/relay.go", "\terr = c.testRoute(leaderCtx, direct)\n", "", "./raftnode", "TestMTUBlackHole_ToLeader_KeepsLocks"},
+	{"far apart: limits do not grow with the distance", "internal/peer/mux.go", "return timeout + p.cfg.RTTAllowance", "return timeout", "./raftnode", "TestHighLatency_"},
+	{"forming: a node must reach itself by its name", "internal/bootstrap/run.go", "b.addrs.isOwn(addr)", "false", "./internal/bootstrap", "TestBootstrap_NodeCannotReachItself_Completes"},
+	{"names: a slow DNS server delays each dial", "internal/peer/network.go", "time.After(staleLookupTimeout)", "time.After(time.Hour)", "./internal/peer", "TestResolve_"},
+	{"broken link: a sidecar that the log cannot reach becomes a member", "raftnode/internal/membership/health.go", "c.Via == \"\" && ", "", "./raftnode", "TestPartialPartition_Proxy_IsNotPromoted"},
+	{"forwarding: an idle connection is never taken for dead", "raftnode/internal/forward/frame.go", "	if err := c.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {\n", "	if err := c.SetReadDeadline(time.Now().Add(time.Hour)); err != nil {\n", "./raftnode/internal/forward", "TestServer_IdleConnection"},
+}

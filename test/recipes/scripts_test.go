@@ -1,0 +1,183 @@
+//go:build e2e
+
+package recipes_test
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"os/exec"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// startProxy starts a reverse proxy to a sidecar and returns its URL. If intercept returns true, it has handled the
+// request, which is then not forwarded.
+func startProxy(t *testing.T, n *chaos.Node, intercept func(http.ResponseWriter, *http.Request) bool) string {
+	t.Helper()
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.API})
+	proxy.FlushInterval = -1 // flush immediately, for streams
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !intercept(w, r) {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
+	return s.URL
+}
+
+func TestHoldScript_ReleaseRejected_Retries(t *testing.T) {
+	t.Parallel()
+	cluster := chaos.Start(t, 1)
+	var releases atomic.Int32
+	sidecar := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodDelete || releases.Add(1) > 1 {
+			return false
+		}
+		w.WriteHeader(http.StatusServiceUnavailable)
+		_, _ = io.WriteString(w, "no leader")
+		return true
+	})
+	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+sidecar)
+	term.do("./hold.sh again -- echo working 2>/dev/null", "working")
+	if n := releases.Load(); n != 2 {
+		t.Errorf("the script tried %d times to release the lock", n)
+	}
+}
+
+// The sidecar receives the request only after a full TTL, and renews the lock from then on.
+func TestHoldScript_RequestDelayedByTTL_RunsCommand(t *testing.T) {
+	t.Parallel()
+	cluster := chaos.Start(t, 1)
+	var requests atomic.Int32
+	sidecar := startProxy(t, cluster.Nodes[0], func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodPost && requests.Add(1) == 1 {
+			<-time.After(4 * time.Second)
+		}
+		return false
+	})
+	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+sidecar)
+	term.do("./hold.sh paused ttl=4s -- sh -c 'sleep 0.3; echo working'", "working")
+}
+
+func TestHoldScript_Command_InheritsNoStream(t *testing.T) {
+	t.Parallel()
+	term := openTerminal(t, chaos.Start(t, 1))
+	const files = `sh -c 'ls /proc/$$/fd'`
+	term.do(files + " >plain")
+	term.do("./hold.sh files -- " + files + " >held")
+	term.do("diff plain held && echo the same", "the same")
+}
+
+func TestLockScript_SIGHUPOrFailure_ReleasesLock(t *testing.T) {
+	t.Parallel()
+	cluster := chaos.Start(t, 1)
+	term := openTerminal(t, cluster, "TTL=60") // so that the lock does not expire within the test
+	term.do("./lock.sh locks/hang-up 2>/dev/null &", "working, token 1763846400000041")
+	term.do("kill -HUP $!; wait", "stopped")
+	awaitFree(t, cluster, "hang-up")
+	term.edit("lock.sh", "sleep 1 & # a step", "false & # a step")
+	term.do("./lock.sh locks/failure 2>/dev/null", "working, token 1763846400000042", "stopped")
+	awaitFree(t, cluster, "failure")
+}
+
+func awaitFree(t *testing.T, cluster *chaos.Group, lock string) {
+	t.Helper()
+	chaos.Until(t, 15*time.Second, lock+" to be free", func() error {
+		if a := cluster.Nodes[0].Get("/v1/locks/" + lock); a.Body.State != "free" {
+			return errors.New(a.Body.State)
+		}
+		return nil
+	})
+}
+
+func TestLockScript_ResponseBodyMissing_Retries(t *testing.T) {
+	t.Parallel()
+	cluster := chaos.Start(t, 1)
+	var requests atomic.Int32
+	sidecar := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodPut || requests.Add(1) > 1 {
+			return false
+		}
+		_, _ = io.Copy(io.Discard, r.Body) // otherwise net/http does not notice the client's disconnect
+		w.Header().Set("Content-Length", "100")
+		w.WriteHeader(http.StatusOK)
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+		return true
+	})
+	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+sidecar)
+	term.do("./lock.sh locks/no-body 2 2>/dev/null", "working, token 1763846400000041", "stopped")
+	if n := requests.Load(); n < 2 {
+		t.Errorf("the script renewed %d times", n)
+	}
+}
+
+// wrapCurl returns a directory containing a curl wrapper that first runs the given shell code.
+func wrapCurl(t *testing.T, line string) (dir string) {
+	t.Helper()
+	curl, err := exec.LookPath("curl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir = t.TempDir()
+	script := "#!/bin/sh\n" + line + "\nexec " + curl + ` "$@"` + "\n"
+	if err := os.WriteFile(dir+"/curl", []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// Debian 10 and RHEL 8 have curl 7.64 and 7.61.
+func TestScripts_OldCurl_RetryBrokenRequests(t *testing.T) {
+	t.Parallel()
+	cluster := chaos.Start(t, 1)
+	var calls atomic.Int32
+	sidecar := startProxy(t, cluster.Nodes[0], func(http.ResponseWriter, *http.Request) bool {
+		if calls.Add(1) == 1 {
+			panic(http.ErrAbortHandler) // closes the connection
+		}
+		return false
+	})
+	bin := wrapCurl(t, `for a; do
+	case $a in --retry-all-errors | --fail-with-body | --no-progress-meter | --json)
+		echo "curl: option $a: is unknown" >&2
+		exit 2 ;;
+	esac
+done`)
+	term := openTerminal(t, cluster, "PATH="+bin+":"+os.Getenv("PATH"), "SIDELOCK_SERVER="+sidecar)
+	term.do("./with-lock.sh old-curl 0 -- echo working 2>/dev/null", "working")
+	term.do("./hold.sh old-curl -- echo working 2>/dev/null", "working") // curl reports every broken stream on stderr
+	term.do("./lock.sh locks/old-curl 1 | cut -d, -f1", "working", "stopped")
+	awaitFree(t, cluster, "old-curl")
+}
+
+// Secrets must stay out of command lines, which other users can read, and must not be sent to an HTTP proxy.
+func TestExamples_APIKeyAndLeaseID_AreNotLeaked(t *testing.T) {
+	t.Parallel()
+	cluster := chaos.Start(t, 1)
+	const key = "a-key-that-is-sent-with-every-request"
+	sidecar := startProxy(t, cluster.Nodes[0], func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Header.Get("Authorization") == "Bearer "+key {
+			return false
+		}
+		w.WriteHeader(http.StatusUnauthorized)
+		return true
+	})
+	bin := wrapCurl(t, `echo "$*" >>"$(dirname "$0")/seen"`)
+	term := openTerminal(t, cluster, "PATH="+bin+":"+os.Getenv("PATH"), "SIDELOCK_SERVER="+sidecar, "SIDELOCK_API_KEY="+key,
+		"http_proxy=http://127.0.0.1:1")
+	term.do("./with-lock.sh script 0 -- sh -c 'echo working ${SIDELOCK_API_KEY-without the key}'", "working without the key")
+	term.do("./hold.sh script -- sh -c 'echo working ${SIDELOCK_API_KEY-without the key}'", "working without the key")
+	term.do("./history.sh script | grep -c granted", "2")
+	term.do("./lock.sh locks/script 1", "working, token 1763846400000050", "stopped")
+	term.do("grep -c v1/locks "+bin+"/seen | sed 's/^[1-9].*/many/'", "many")
+	term.do("grep -e lease= -e "+key+" "+bin+"/seen || echo none", "none")
+}

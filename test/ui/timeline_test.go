@@ -1,0 +1,120 @@
+package ui
+
+import (
+	"fmt"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// generateHistory creates grants with every end reason. It scales a one-minute script to take length.
+func generateHistory(t *testing.T, n *chaos.Node, length time.Duration) {
+	t.Helper()
+	start := time.Now()
+	until := func(second int) { <-time.After(time.Until(start.Add(length * time.Duration(second) / 60))) }
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	// act requests a lock at second from and terminates the grant at second to. The end reason is named as in the UI.
+	act := func(from int, name, owner, end string, to int) {
+		wg.Go(func() {
+			until(from)
+			ttl := "10m"
+			switch end {
+			case "lost":
+				hold := n.Hold("/v1/locks/"+name, "owner", owner)
+				until(to)
+				hold.Close()
+				return
+			case "expired":
+				ttl = strconv.Itoa(max(1000, int(length.Milliseconds())*(to-from)/60)) + "ms"
+			}
+			held := n.Ask(t.Context(), "POST", "/v1/locks/"+name, "owner", owner, "ttl", ttl, "wait", "5m")
+			if held.Status != 201 {
+				t.Errorf("%s of %s: %s", name, owner, held)
+				return
+			}
+			until(to)
+			switch end {
+			case "released":
+				n.Delete("/v1/locks/"+name, "lease", held.Body.Lease)
+			case "forced":
+				n.Admin("DELETE", fmt.Sprintf("/v1/locks/%s/holders/%d", name, held.Body.Token), "reason",
+					"stuck since noon, ticket 4711", "immediate", "true")
+			}
+		})
+	}
+	act(0, "reports:nightly", "cron@db-1", "released", 12)
+	act(6, "reports:nightly", "cron@db-2", "forced", 38)
+	act(18, "reports:nightly", "cron@db-3", "held", 60)
+	act(2, "shop:checkout", "billing-0", "released", 9)
+	act(13, "shop:checkout", "billing-1", "lost", 30)
+	act(22, "shop:checkout", "billing-2", "released", 44)
+	act(48, "shop:checkout", "billing-0", "held", 60)
+	act(4, "shop:export", "loader-7f9c", "expired", 20)
+	act(10, "shop:export", "loader-b20d", "released", 36)
+	act(30, "shop:export", "loader-c1a4", "held", 60)
+	for i, to := range []int{16, 25, 42} {
+		act(1+i, "shop:slots", "job-1"+strconv.Itoa(i), "released", to)
+	}
+}
+
+// TestTimeline_EachEndReason_ShowsBar checks the timeline of several locks and the detail view of one of them.
+func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	generateHistory(t, n, 10*time.Second)
+	p := openPage(t, n)
+	mustEvaluate[any](p, "document.querySelector('#view-past').click()")
+	p.holds("location.search === '?view=past'")
+	bars := func(name string) string {
+		return "[...document.querySelectorAll('#lock-past .line[aria-label=\"" + name +
+			"\"] .bar')].map(b => b.className.slice(4) + ' ' + b.innerText).join()"
+	}
+	p.holds(bars("reports:nightly") + " === 'released cron@db-1,forced cron@db-2,held cron@db-3'")
+	p.holds(bars("shop:checkout") + " === 'released billing-0,lost billing-1,released billing-2,held billing-0'")
+	p.holds(bars("shop:export") + " === 'expired loader-7f9c,released loader-b20d,held loader-c1a4'")
+	p.shows("#lock-past .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
+	// The wait is drawn directly before its grant, and the grant directly after the previous one.
+	p.holds(`(() => {
+		const [first, second] = document.querySelectorAll('#lock-past .line[aria-label="reports:nightly"] .bar');
+		const [wait, bar] = [second.querySelector('i'), second.querySelector('a')].map((e) => e.getBoundingClientRect());
+		const before = first.querySelector('a').getBoundingClientRect();
+		return wait.width > 10 && Math.abs(wait.right - bar.left) < 2 && Math.abs(bar.left - before.right) < 4;
+	})()`)
+
+	// Tab focuses the latest grant of a lock, and the arrow keys move to the others.
+	mustEvaluate[any](p, "document.querySelector('#lock-past .line[aria-label=\"reports:nightly\"] p a').focus()")
+	p.press(kb.Tab)
+	p.shows("#lock-past .said", "cron@db-3 has held it for", "had waited 3.")
+	p.press(kb.ArrowLeft)
+	p.shows("#lock-past .said", "cron@db-2 held it for", "forced", "stuck since noon, ticket 4711")
+	p.press(kb.Enter)
+	p.shows("#detail-title", "reports:nightly")
+	p.holds("document.querySelectorAll('#detail .bar').length === 3")
+
+	// In print, the bars keep their colors and the controls are hidden.
+	for _, media := range []string{"print", ""} {
+		how := emulation.SetEmulatedMediaParams{Media: media}
+		if _, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, how); err != nil {
+			t.Fatal(err)
+		}
+		p.holds(fmt.Sprintf(`(getComputedStyle(document.querySelector('.views')).display === 'none') === %t`, media != ""))
+		p.holds(fmt.Sprintf(`(getComputedStyle(document.querySelector('.bar a')).printColorAdjust === 'exact') === %t`,
+			media != ""))
+		p.holds("document.querySelector('.bar a').offsetWidth > 0")
+	}
+
+	mustEvaluate[any](p, "document.querySelector('#search').focus()")
+	p.press("exp nightly")
+	p.holds("document.querySelectorAll('#lock-past .line').length === 2")
+	mustEvaluate[any](p, "document.querySelector('#earlier').click()")
+	p.holds("new URLSearchParams(location.search).has('until') && !document.querySelector('#later').disabled")
+	mustEvaluate[any](p, "history.back()")
+	p.holds("!new URLSearchParams(location.search).has('until') && document.querySelector('#later').disabled")
+}
