@@ -1,22 +1,22 @@
-# One static binary and nothing else: no shell, no package, no root.
+# The image contains a single static binary. It has no shell or packages and does not run as root.
 #
 #     docker build --build-arg VERSION=v1.0.0 --build-arg COMMIT=$(git rev-parse HEAD) -t sidelock .
-#     docker run --rm sidelock                    # a group of one, to look at
+#     docker run --rm sidelock                    # a single-node cluster for evaluation
 #
-# How to run it beside an application: deploy/compose.yaml, deploy/kubernetes, docs/kubernetes.md.
+# To run it as a sidecar, see deploy/compose.yaml, deploy/kubernetes and docs/kubernetes.md.
 
 FROM golang:1.26 AS build
 ARG VERSION=devel
 ARG COMMIT=
 WORKDIR /src
 COPY . .
-# nomsgpack leaves a codec out of gin that sidelock does not use, 6 MB of it.
+# The nomsgpack tag drops a 6 MB gin codec that sidelock does not use.
 ENV CGO_ENABLED=0 \
     GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack '-ldflags=-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=${VERSION} -X github.com/sidelock/sidelock/internal/version.stampedCommit=${COMMIT}'"
 RUN ["go", "build", "-o", "/out/sidelock", "."]
 WORKDIR /data
 
-# The images of a release have the same settings: tools/image.json.
+# Release images use the same settings; see tools/image.json.
 FROM scratch
 ARG VERSION=devel
 ARG COMMIT=
@@ -28,15 +28,17 @@ LABEL org.opencontainers.image.title="sidelock" \
       org.opencontainers.image.revision="${COMMIT}"
 COPY --from=build /out/sidelock /sidelock
 COPY LICENSE THIRD_PARTY_NOTICES /
-# docker exec and kubectl exec find the program by its name.
+# Lets docker exec and kubectl exec find the binary by name.
 ENV PATH=/
 USER 65532:65532
-# A new volume takes over whose this directory is.
+# A new volume inherits the ownership of this directory.
 COPY --from=build --chown=65532:65532 /data /data
 VOLUME /data
-# The API stays on loopback, for whoever shares the network namespace. 5626: peers. 5627: probes and metrics, read-only.
-# A directory below the volume: it is the sidecar's alone, and in trouble it is moved away as a whole, which a volume cannot be.
-# `sidelock dev` needs a directory for temporary files, and the image has no /tmp.
+# The API listens only on loopback, for containers that share the network namespace. Port 5626 is for peers, and 5627
+# serves read-only probes and metrics.
+# The data directory is a subdirectory of the volume, so that the sidecar owns it exclusively and an operator can rename
+# it during recovery, which is impossible for a mount point.
+# TMPDIR is set because `sidelock dev` needs temporary files and the image has no /tmp.
 ENV SIDELOCK_DATA_DIR=/data/node \
     SIDELOCK_OPS_ADDR=:5627 \
     TMPDIR=/data

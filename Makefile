@@ -4,7 +4,7 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo deve
 COMMIT  ?= $(shell git rev-parse HEAD 2>/dev/null)
 STAMP   := -X github.com/sidelock/sidelock/internal/version.stampedVersion=$(VERSION) -X github.com/sidelock/sidelock/internal/version.stampedCommit=$(COMMIT)
 
-# These test suites are modules of their own, so that their dependencies do not become sidelock's.
+# These test suites are separate modules, so that sidelock does not inherit their dependencies.
 TEST_MODULES := test/manifests test/compat test/ui
 
 # The end-to-end tests build sidelock the way a release does.

@@ -1,6 +1,6 @@
-# Three copies of an application, each with a sidecar, and Prometheus. docs/containers.md explains how to use this file.
+# Three replicas of an application, each with a sidecar, plus Prometheus. See docs/containers.md for usage.
 #
-# sidecar-N and app-N share the network of the container pod-N, and so the same localhost. Either can restart alone.
+# sidecar-N and app-N share the network namespace of pod-N, and therefore localhost. Each can restart independently.
 
 x-pod: &pod
   image: curlimages/curl:8.16.0
@@ -24,7 +24,7 @@ x-sidecar: &sidecar
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
-  stop_grace_period: 40s # --drain-timeout, and time to close
+  stop_grace_period: 40s # --drain-timeout plus time to shut down
 
 x-app: &app
   image: curlimages/curl:8.16.0
@@ -33,7 +33,7 @@ x-app: &app
   restart: unless-stopped
 
 services:
-  # Creates the secret of the sidecars once, in a volume that only they mount.
+  # Generates the peer secret once, in a volume that only the sidecars mount.
   secret:
     image: curlimages/curl:8.16.0
     user: "0:0"

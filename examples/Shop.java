@@ -7,15 +7,15 @@ import sidelock.Sidelock;
 
 class Shop {
     static void pay(int order) throws InterruptedException {
-        // Throws Held if others are paying it.
+        // Throws Held if another process is paying this order.
         try (var lock = Sidelock.lock("order-" + order, Map.of("wait", Duration.ZERO))) {
-            // If it is not paid:
+            // If the order is still unpaid:
             System.out.println("paying order " + order + " token " + lock.token());
         }
     }
 
     static void report() throws InterruptedException {
-        // Throws Held if it is done or failed.
+        // Throws Held if today's round is done or has failed.
         try (var lock = Sidelock.lock("report", Map.of("round", LocalDate.now()))) {
             System.out.println("reporting");
             lock.done();

@@ -1,4 +1,4 @@
--- Makes the function fence, which refuses writes of former holders of a lock.
+-- Creates the fence function, which rejects writes from former holders of a lock.
 -- Run: psql -f fence.sql
 CREATE TABLE fence (name text PRIMARY KEY, token bigint NOT NULL);
 

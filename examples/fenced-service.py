@@ -6,7 +6,7 @@ import http.server, os, socketserver, sqlite3
 db = sqlite3.connect("fenced.db", isolation_level=None)
 db.execute("CREATE TABLE IF NOT EXISTS value (id INTEGER PRIMARY KEY, token INTEGER, text TEXT)")
 
-# Compares, remembers and writes in one step.
+# Checks the token, records it and writes the value atomically.
 WRITE = """INSERT INTO value VALUES (1, ?, ?)
   ON CONFLICT (id) DO UPDATE SET token = excluded.token, text = excluded.text
   WHERE value.token <= excluded.token"""
@@ -33,7 +33,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 if os.path.exists("fence.sock"):
-    os.remove("fence.sock")  # of an earlier run
+    os.remove("fence.sock")  # left over from an earlier run
 with socketserver.UnixStreamServer("fence.sock", Handler) as server:
     print("listening", flush=True)
     server.serve_forever()

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Shows what happened to a lock, the oldest event first. Needs curl and jq.
+# Prints the history of a lock, oldest event first. Requires curl and jq.
 # Run: [SIDELOCK_SERVER=URL] ./history.sh LOCK
 # If SIDELOCK_API_KEY is set, it is sent as the API key.
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [ $# = 1 ] || usage
-# Other users can read the arguments of programs, so curl gets the key from its standard input.
+# Command-line arguments are visible to other users, so curl reads the key from stdin.
 key=${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}
 url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1/history
 curl -K - -sS --noproxy '*' --fail-with-body "$url" <<<"$key" | jq -r '

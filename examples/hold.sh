@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Runs a command with a lock, which the sidecar renews. Needs Linux, curl, jq.
+# Runs a command under a lock that the sidecar renews. Requires Linux, curl and jq.
 # Run: [SIDELOCK_SERVER=URL] ./hold.sh LOCK [PARAMETER=VALUE…] -- COMMAND…
 # If SIDELOCK_API_KEY is set, it is sent as the API key.
 #
-# Exit codes: the command's, or 0: another has done the round, 75: no lock, 76: the lock was lost or
-# in danger, and the command was stopped.
+# Exits with the command's code, or with 0 if the round was already done, 75 if the lock was not
+# acquired, or 76 if the command was stopped because the lock was lost or about to expire.
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1---} != -- && " $* " == *" -- "?* ]] || usage
 lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1
 shift
-lease=$(</proc/sys/kernel/random/uuid) # resumes a broken stream
-# Other users can read the arguments of programs, so curl gets these from its standard input.
+lease=$(</proc/sys/kernel/random/uuid) # used to resume a broken stream
+# Command-line arguments are visible to other users, so curl reads these from stdin.
 secrets="data = \"lease=$lease\"
 ${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}"
 unset SIDELOCK_API_KEY # the command does not need it
@@ -23,22 +23,22 @@ done
 shift
 curl='' former='' job='' line='' code=''
 
-look() { # sets $now: milliseconds since the start of the machine
+look() { # sets $now to the milliseconds since boot
   read -r now _ </proc/uptime
   now=$((10#${now/./} * 10))
 }
-connect() { # without a proxy, whose end would release the lock
+connect() { # bypasses HTTP proxies: a proxy that exits would release the lock
   look
-  sent=$now # deadlines count from here
+  sent=$now # deadlines are relative to this time
   exec {stream}< <(exec setpriv --pdeathsig TERM \
     curl -K - -sS --noproxy '*' --no-buffer "${form[@]}" "$lock/hold" <<<"$secrets")
   curl=$!
 }
-good() { # sets the time until which the lock is certain
+good() { # sets the deadline until which the lock is guaranteed
   deadline=$((sent + $(jq '.at_ms + .valid_for_ms' <<<"$line")))
 }
-stop() { # ends the command and everything that it started
-  [ "${!:-}" = "$curl" ] || job=$! # a signal came just after the start
+stop() { # terminates the command and everything that it started
+  [ "${!:-}" = "$curl" ] || job=$! # a signal arrived right after the command started
   [ -n "$job" ] || return 0
   kill -TERM -- "-$job" 2>/dev/null || kill -TERM "$job" 2>/dev/null || return 0
   look
@@ -50,10 +50,10 @@ stop() { # ends the command and everything that it started
   done
   kill -KILL -- "-$job" 2>/dev/null || true
 }
-leave() { # ends the command, then releases the lock
+leave() { # terminates the command, then releases the lock
   trap '' TERM INT HUP
   stop
-  kill -STOP "$curl" $former 2>/dev/null || true # they would report the end of their streams
+  kill -STOP "$curl" $former 2>/dev/null || true # or they would report their closed streams
   # With -o /dev/null, curl 7.88 does not retry.
   curl -K - -sS --noproxy '*' --retry 1 --retry-connrefused -m 3 -X DELETE ${code:+-d "exit=$code"} "$lock" \
     <<<"$secrets" >/dev/null || true
@@ -68,16 +68,16 @@ while :; do
   read -r -t 0.1 -u "$stream" part || got=$?
   look
   line+=$part
-  if [ -n "$job" ] && ! kill -0 "$job" 2>/dev/null; then # the command has ended
+  if [ -n "$job" ] && ! kill -0 "$job" 2>/dev/null; then # the command has exited
     code=0
     wait "$job" || code=$?
     exit $code
   elif [ -n "$job" ] && ((now > deadline - spare)); then
     echo "$1 stopped: the lock is certain for no more than $((deadline - now)) ms" >&2
     exit 76
-  elif ((got > 128)); then # nothing new
+  elif ((got > 128)); then # no new event
     continue
-  elif ((got > 0)); then # the stream broke, which releases nothing: resume with the same lease
+  elif ((got > 0)); then # a broken stream releases nothing: resume with the same lease
     exec {stream}<&-
     sleep 0.5
     line=''
@@ -88,19 +88,19 @@ while :; do
     queued) ;;
     held)
       good
-      if [ -n "$former" ]; then # the new stream keeps the lock
+      if [ -n "$former" ]; then # the new stream now holds the lock
         kill "$former" 2>/dev/null || true
         exec {kept}<&-
         former=''
       fi
       if [ -z "$job" ]; then
-        spare=$(jq '.ttl_ms / 5 | floor' <<<"$line") # half of it is for SIGTERM
-        if ((now > deadline - spare)); then # the sidecar was paused: ask again, for a new deadline
+        spare=$(jq '.ttl_ms / 5 | floor' <<<"$line") # half of it is the SIGTERM grace period
+        if ((now > deadline - spare)); then # the sidecar was paused: get a new deadline
           sleep 0.5
           former=$curl kept=$stream
           connect
         else
-          # --pdeathsig: if this script is killed, the kernel kills the command, and the curl above.
+          # With --pdeathsig, the kernel kills the command and curl if this script is killed.
           FENCING_TOKEN=$(jq .token <<<"$line") setpriv --pdeathsig KILL setsid "$@" {stream}<&- &
           job=$!
         fi
@@ -108,8 +108,8 @@ while :; do
       ;;
     alive | jeopardy)
       good
-      if [ -z "$former" ] && (($(jq .at_ms <<<"$line") > 50 * spare)); then # ten TTLs: clocks drift
-        former=$curl kept=$stream # keeps the lock until the new stream does
+      if [ -z "$former" ] && (($(jq .at_ms <<<"$line") > 50 * spare)); then # ten TTLs: bound drift
+        former=$curl kept=$stream # holds the lock until the new stream takes over
         connect
       fi
       ;;
@@ -119,7 +119,7 @@ while :; do
       [[ $line != *round_done* ]] || exit 0
       exit 75
       ;;
-    *) # a refusal; the stream ends with it
+    *) # an error response, which closes the stream
       echo "$1: $(jq -r .detail <<<"$line")" >&2
       [ "$(jq .retryable <<<"$line")" = true ] || exit 69
       ;;

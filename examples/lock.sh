@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Works in steps while it has a lock (locks/NAME) or leads (elections/NAME). Needs Linux, curl, jq.
+# Works in steps while it holds locks/NAME or leads elections/NAME. Requires Linux, curl and jq.
 # Run: [SIDELOCK_SERVER=URL] [TTL=SECONDS] ./lock.sh locks/NAME|elections/NAME [STEPS]
 # If SIDELOCK_API_KEY is set, it is sent as the API key.
 set -euo pipefail
@@ -7,23 +7,23 @@ usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1-} == */* ]] || usage
 url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/$1
 steps=${2:--1} ttl=${TTL:-15}
-step=1000 # ms: longer than any step takes
+step=1000 # upper bound on the duration of a step, in ms
 dir=$(mktemp -d)
 
-# Functions set variables, because a signal during a $(command) can break bash 5.2.
-now() { # sets $now: milliseconds since the start of the machine, with suspended time
+# Functions return results in variables, because a signal during $(command) can break bash 5.2.
+now() { # sets $now to the milliseconds since boot, including time spent suspended
   read -r now _ </proc/uptime
   now=$((10#${now/./} * 10))
 }
 call() { # METHOD SECONDS PARAMETER…: sets $code and writes the body to $dir/answer
   : >"$dir/answer"
-  # Other users can read the arguments of programs, but not this file.
+  # Command-line arguments are visible to other users, but this file is not.
   curl -K "$dir/secrets" -sS --noproxy '*' -m "$2" -o "$dir/answer" -w '%{http_code}\n' \
     -X "$1" "${@:3}" "$url" >"$dir/code" &
-  wait $! || echo 000 >"$dir/code" # also if only the body is missing
+  wait $! || echo 000 >"$dir/code" # also covers a response whose body is missing
   read -r code <"$dir/code"
 }
-begin() { # with a new lease: an ID of its own makes every call safe to repeat
+begin() { # picks a new lease ID, which makes every request idempotent
   local lease
   read -r lease </proc/sys/kernel/random/uuid
   echo "data = \"lease=$lease\"
@@ -34,10 +34,10 @@ quit() {
   kill $(jobs -p) 2>/dev/null
   exit
 }
-keep() { # in the background: claims and renews, and writes the token and its deadline to a file
+keep() { # background loop: acquires and renews, and writes the token and deadline to a file
   trap quit TERM
   local sent pause state token valid
-  while kill -0 $$ 2>/dev/null; do # stop renewing if the script is gone
+  while kill -0 $$ 2>/dev/null; do # stop renewing once the script has exited
     now
     sent=$now pause=1
     if [ -z "$known" ]; then
@@ -46,7 +46,7 @@ keep() { # in the background: claims and renews, and writes the token and its de
         *) call POST $((ttl / 3)) -d "ttl=${ttl}s" ;;
       esac
     elif [ -n "$standby" ]; then
-      call PUT $((ttl * 2 / 3)) -d "wait=$((ttl / 3))s" # until it leads
+      call PUT $((ttl * 2 / 3)) -d "wait=$((ttl / 3))s" # wait to become the leader
     else
       call PUT $((ttl / 3))
     fi
@@ -55,7 +55,7 @@ keep() { # in the background: claims and renews, and writes the token and its de
         jq -r '"\(.state) \(.token) \(.valid_for_ms)"' "$dir/answer" >"$dir/fields"
         read -r state token valid <"$dir/fields"
         if [ -z "$known" ]; then
-          known=yes pause=0 # the next PUT says how long the grant is valid
+          known=yes pause=0 # the next PUT returns the grant's validity
         elif [ "$state" = standby ]; then
           standby=yes pause=0
         else
@@ -65,11 +65,11 @@ keep() { # in the background: claims and renews, and writes the token and its de
           standby=''
         fi
         ;;
-      409 | 410) # lost: claim again
+      409 | 410) # the lock was lost: acquire it again
         rm -f "$dir/grant"
         begin
         ;;
-      *) # unknown: retry; the grant keeps its deadline
+      *) # outcome unknown: retry; the grant's deadline is unchanged
         jq -r --arg code "$code" '"\($code) \(.detail)"' "$dir/answer" >&2 || true
         [ -s "$dir/answer" ] || echo "$code: no answer" >&2
         if [ -z "$known" ] && jq -e '.retryable == false' "$dir/answer" >/dev/null; then kill $$; fi
@@ -86,7 +86,7 @@ token() { # sets $token if the grant is valid for two more steps
   now
   ((now + 2 * step < until)) || token=''
 }
-leave() { # ends the step, then releases the lock
+leave() { # stops the current step, then releases the lock
   trap '' TERM INT HUP
   kill "$keeper" 2>/dev/null || true
   wait

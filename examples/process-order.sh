@@ -10,7 +10,7 @@ shift
 
 state=$(sql <<<"UPDATE orders SET token = :token WHERE id = :id AND token <= :token RETURNING state;")
 if [ "$state" = open ]; then
-  "$@" "order-$id" # such as a payment: the other service does it once for each key
+  "$@" "order-$id" # for example a payment, which the other service deduplicates by key
   state=$(sql <<<"UPDATE orders SET state = 'done' WHERE id = :id AND token = :token RETURNING state;")
 fi
 echo "order $id: ${state:-a later holder has it}"

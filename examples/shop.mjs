@@ -3,14 +3,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Held, onLeading, withLock } from "./sidelock.cjs";
 
-// pay rejects with Held if others are paying the order. Its work stops when signal is aborted.
+// pay rejects with Held if another process is paying the order. It stops when signal is aborted.
 const pay = (order) => withLock(`order-${order}`, async (signal, token) => {
-  // If it is not paid:
+  // If the order is still unpaid:
   console.log("paying order", order, "token", token);
   await sleep(100, null, { signal });
 }, { wait: 0 });
 
-// report rejects with Held if it is done or failed.
+// report rejects with Held if today's round is done or has failed.
 const report = () => withLock("report", () => console.log("reporting"), {
   round: new Date().toDateString(),
 });
@@ -25,7 +25,7 @@ async function sendMail(signal, token) {
 try {
   const what = process.argv[2];
   if (what === "pay") await pay(17);
-  else if (what === "mail") await onLeading("mailer", sendMail); // again after each loss
+  else if (what === "mail") await onLeading("mailer", sendMail); // campaigns again after a loss
   else await report();
 } catch (error) {
   if (!(error instanceof Held)) throw error;

@@ -8,13 +8,13 @@ from sidelock import Held, lock, on_leading
 
 
 def pay(order):
-    with lock(f"order-{order}", wait=0) as grant:  # raises Held if others are paying it
-        # If it is not paid:
+    with lock(f"order-{order}", wait=0) as grant:  # raises Held if another process has it
+        # If the order is still unpaid:
         print("paying order", order, "token", grant.token)
 
 
 def report():
-    with lock("report", round=str(datetime.date.today())):  # raises Held if it is done or failed
+    with lock("report", round=str(datetime.date.today())):  # raises Held if done or failed
         print("reporting", flush=True)
 
 
@@ -28,7 +28,7 @@ try:
     if sys.argv[1] == "pay":
         pay(17)
     elif sys.argv[1] == "mail":
-        on_leading("mailer", send_mail)  # again after each loss
+        on_leading("mailer", send_mail)  # campaigns again after a loss
     else:
         report()
 except Held as error:

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Spreads elections over their candidates, such as after a rollout. Needs jq and the program sidelock.
+# Rebalances leaders across candidates, for example after a rollout. Requires jq and sidelock.
 # Run: [SIDELOCK_COMMAND=COMMAND] ./spread.sh PREFIX
 set -euo pipefail
 [ $# = 1 ] || { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 read -ra sidelock <<<"${SIDELOCK_COMMAND:-sidelock}"
 
-# crowded prints an election of a sidecar that has more leaders than its share.
+# crowded prints one election led through a sidecar that has more than its share of leaders.
 crowded() {
   "${sidelock[@]}" elections --prefix "$1" --output json | jq -r '
     [.elections[] | select(.leader and .candidate_count > 0)] as $all

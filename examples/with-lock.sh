@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
-# Runs a command with a lock, which it does not renew. Needs Linux, curl, jq.
+# Runs a command under a lock, without renewing it. Requires Linux, curl and jq.
 # Run: [SIDELOCK_SERVER=URL] ./with-lock.sh LOCK WAIT_SECONDS [PARAMETER=VALUE…] -- COMMAND…
 # If SIDELOCK_API_KEY is set, it is sent as the API key.
 #
-# Exit codes: the command's, or 75: others have the lock, 69: no answer, 124: out of time.
-# With the parameter round=NAME: 0 if the round is done, 75 if it has failed.
+# Exits with the command's code, or with 75 if the lock is held, 69 if there is no response, or 124
+# on timeout. With round=NAME, exits with 0 if the round is done and 75 if it has failed.
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${2-} =~ ^[0-9]+$ && " $* " == *" -- "?* ]] || usage
 lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1
 wait=$2
 shift 2
-lease=$(</proc/sys/kernel/random/uuid) # makes every call safe to repeat
-# Other users can read the arguments of programs, so curl gets these from its standard input.
+lease=$(</proc/sys/kernel/random/uuid) # makes every request idempotent
+# Command-line arguments are visible to other users, so curl reads these from stdin.
 secrets="data = \"lease=$lease\"
 ${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}"
 unset SIDELOCK_API_KEY # the command does not need it
@@ -24,25 +24,25 @@ done
 shift
 answer=$(mktemp) good=0 status=''
 
-look() { # sets $now: milliseconds since the start of the machine
+look() { # sets $now to the milliseconds since boot
   read -r now _ </proc/uptime
   now=$((10#${now/./} * 10))
 }
 call() { # sets $code and writes the body to $answer
   look
   sent=$now
-  for _ in 1 2 3 4; do # curl has --retry-all-errors only since 7.71
+  for _ in 1 2 3 4; do # --retry-all-errors requires curl 7.71
     curl -K - -sS --noproxy '*' -o "$answer" -w '%{http_code}' \
       "$@" "$lock" <<<"$secrets" >"$answer.code" &
-    wait $! || echo 000 >"$answer.code" # also if only the body is missing
+    wait $! || echo 000 >"$answer.code" # also covers a missing response body
     code=$(<"$answer.code")
     [[ $code = 000 || $code = 429 || $code = 5* ]] || break
     sleep 1
   done
 }
 field() { jq -r "$1" "$answer"; }
-end() { # ends what the command left behind: SIGTERM, then SIGKILL
-  local job=${!:-} # the last job. Only the command leads a process group
+end() { # terminates the command's remaining processes: SIGTERM, then SIGKILL
+  local job=${!:-} # the most recent job; only the command leads a process group
   [ -n "$job" ] && kill -TERM -- "-$job" 2>/dev/null || return 0
   for ((i = 0; i < good / 2000; i++)); do
     kill -0 -- "-$job" 2>/dev/null || return 0
@@ -50,7 +50,7 @@ end() { # ends what the command left behind: SIGTERM, then SIGKILL
   done
   kill -KILL -- "-$job" 2>/dev/null || true
 }
-leave() { # ends the command, then releases the lock
+leave() { # terminates the command, then releases the lock
   trap '' TERM INT HUP
   kill $(jobs -p) 2>/dev/null && wait
   end
@@ -62,7 +62,7 @@ trap 'exit 143' TERM INT HUP
 
 call -m $((wait + 10)) "${form[@]}"
 if [ "$code" = 201 ] || [ "$code" = 200 ]; then
-  call -m 5 -X PUT # says how long it is valid after the wait
+  call -m 5 -X PUT # renew to learn the validity after the wait
 fi
 case $code in
   200) ;;
@@ -77,7 +77,7 @@ case $code in
     ;;
 esac
 look
-good=$((sent + $(field .valid_for_ms) - now)) # counted from the request
+good=$((sent + $(field .valid_for_ms) - now)) # measured from when the request was sent
 if ((good <= 0)); then
   echo "$1 not started: the answer came too late" >&2
   exit 69

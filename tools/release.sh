@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Builds a release in dist/: an archive for each system, images for Linux, the SBOM and checksums.
-# The files depend only on the commit, the version and the Go release: tools/reproduce.sh builds them
-# twice and compares. Docker does not build the images: it stores the time of the build in them, and
-# Debian's version marks an image for arm64 as one for amd64.
+# Builds a release in dist/: an archive for each platform, Linux images, the SBOM and checksums. The output depends only
+# on the commit, the version and the Go release; tools/reproduce.sh verifies this. The images are not built with Docker,
+# because it embeds the build time and Debian's version labels arm64 images as amd64.
 #
 #     VERSION=v1.0.0 COMMIT=$(git rev-parse HEAD) bash tools/release.sh [OS/ARCH …]
 set -euo pipefail
@@ -11,17 +10,17 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 targets=("$@")
 [ ${#targets[@]} -gt 0 ] || targets=({linux,darwin,windows}/{amd64,arm64})
 
-# Settings of this machine that would change the files.
+# Override local settings that would affect the output.
 export LC_ALL=C CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack"
 unset TAR_OPTIONS GZIP
 stamp="-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=$VERSION -X github.com/sidelock/sidelock/internal/version.stampedCommit=$COMMIT"
-when=$(git log -1 --format=%ct 2>/dev/null || echo 0) # the time of all files
+when=$(git log -1 --format=%ct 2>/dev/null || echo 0) # the mtime of all files
 number=${VERSION#v}
 
 pack() { tar --sort=name --mtime="@$when" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX "$@"; }
 
-# image NAME ARCH writes the image of the program in dist/NAME, for `docker load`: one layer, the
-# settings and the tags.
+# image NAME ARCH writes an image of the binary in dist/NAME for `docker load`. It consists of one layer, the
+# configuration and the tags.
 image() {
   local dir=dist/image sum
   mkdir -p $dir/data

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds a release of the commit that is checked out twice, from copies of the source in two directories, the second time as somebody
-# whose files are for himself alone and whose day is another, and compares all that was made.
+# Checks that releases are reproducible. It builds the checked-out commit twice in different directories, the second
+# time with a restrictive umask and a different time zone, and compares all artifacts.
 #
 #     VERSION=v1.0.0 bash tools/reproduce.sh linux/amd64
 set -euo pipefail

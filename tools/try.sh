@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tries the release in dist/ as its users do: the archive on this Debian, the archive in a root
-# directory with nothing but busybox, and the image. Each must grant the first lock of the README.
-# The ports are not those of the README: a group may run here.
+# Smoke-tests the release in dist/ as users would run it: the archive on this Debian host, the archive in a root
+# directory that contains only busybox, and the image. Each must grant the first lock in the README. The ports differ
+# from the README's because a cluster may already be running on this host.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../dist"
 arch=$(dpkg --print-architecture)
@@ -17,12 +17,12 @@ finish() {
 }
 trap finish EXIT
 
-# grant takes the first lock of the README.
+# grant acquires the first lock in the README.
 grant() {
   echo "$trial:"
   curl -s --fail --retry 60 --retry-delay 1 --retry-all-errors -d ttl=5m -d owner=web-0 localhost:15625/v1/locks/nightly
 }
-# stop fails if the program has ended before: then another one has answered.
+# stop fails if the process has already exited, which means that a different process served the request.
 stop() { kill $! && wait $!; }
 
 trial="the archive, on Debian $(cat /etc/debian_version)"

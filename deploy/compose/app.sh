@@ -1,5 +1,5 @@
-# An application with one leader. Each copy is a candidate while its connection to a sidecar is open, and prints the events. With
-# the same lease it keeps its place while the sidecar restarts.
+# An application with leader election. Each replica campaigns while its connection to a sidecar is open, and prints the
+# events. Reconnecting with the same lease preserves its claim across a sidecar restart.
 name=${NAME:-$HOSTNAME}
 while read -r lease </proc/sys/kernel/random/uuid; do
   until
@@ -14,7 +14,7 @@ while read -r lease </proc/sys/kernel/random/uuid; do
         last=$line
       done
       [ -z "$last" ] || echo "$name is connected to no sidecar, and not in charge"
-      case $last in *'"event":"lost"'* | *'"code":"lease_'*) ;; *) false ;; esac # the lease has ended: take another one
+      case $last in *'"event":"lost"'* | *'"code":"lease_'*) ;; *) false ;; esac # the lease is gone; use a new one
     }
   do
     sleep 1

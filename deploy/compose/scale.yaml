@@ -1,4 +1,4 @@
-# One lock service for any number of copies of an application, on one machine:
+# A single lock service shared by any number of application replicas on one machine:
 #
 #     docker compose -f compose/scale.yaml up --build --scale app=3
 
@@ -8,7 +8,7 @@ services:
     build: ../..
     environment:
       SIDELOCK_CLUSTER_SIZE: "1"
-      SIDELOCK_API_ADDR: ":5625" # reachable from this network alone, unless you publish the port
+      SIDELOCK_API_ADDR: ":5625" # reachable only from this network unless you publish the port
       SIDELOCK_ALLOW_HOST: sidelock
       SIDELOCK_API_WITHOUT_KEYS: "true"
       SIDELOCK_API_WITHOUT_TLS: "true"

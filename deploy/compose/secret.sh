@@ -1,4 +1,4 @@
-# Creates the secret of the sidecars, if it does not exist yet. 65532 is the sidecar's user.
+# Generates the peer secret if it does not exist yet. The sidecar runs as UID 65532.
 set -eu
 umask 077
 cd /secret

@@ -1,6 +1,6 @@
-# Opens the page of sidecar-1 to browsers on this machine, at http://localhost:5625/ui. docs/containers.md explains how to use this file.
+# Exposes the web UI of sidecar-1 on this machine at http://localhost:5625/ui. See docs/containers.md for usage.
 #
-# All containers in the network of compose.yaml can then take and release locks through this sidecar.
+# Every container on the network of compose.yaml can then acquire and release locks through this sidecar.
 
 services:
   pod-1:

@@ -1,4 +1,4 @@
-# Three copies of an application, each with a sidecar. The sidecars find each other through Nomad's services.
+# Three replicas of an application, each with a sidecar. The sidecars find each other through Nomad service discovery.
 #
 #   nomad var put nomad/jobs/web peer_secret="$(openssl rand -base64 32)"
 #   nomad job run sidelock.nomad.hcl
@@ -6,7 +6,7 @@ job "web" {
   group "web" {
     count = 3
 
-    # Start a new copy before an old one stops, so that it can take over the old one's vote. Replace one copy at a time.
+    # Replace one allocation at a time, and start the new one first so that it can replace the old one as a voter.
     update {
       canary           = 1
       auto_promote     = true
@@ -19,7 +19,7 @@ job "web" {
       attribute = "${node.unique.id}"
     }
 
-    # The tasks share a loopback address for the API. Peers and probes use ports of the host.
+    # The tasks share a loopback interface for the API. Peers and probes use host ports.
     network {
       mode = "bridge"
       port "peer" {
@@ -30,7 +30,7 @@ job "web" {
       }
     }
 
-    # No health check: sidecars must find each other here before they are ready.
+    # There is no health check because sidecars must discover each other through this service before they are ready.
     service {
       name     = "web-sidelock"
       provider = "nomad"
@@ -53,13 +53,14 @@ job "web" {
       driver = "docker"
       user   = "65532:65532"
 
-      # Runs before and beside the application. Nomad does not wait until it is ready, so the application must retry after 503.
+      # The sidecar starts before the application and runs alongside it. Nomad does not wait for it to become ready, so
+      # the application must retry on 503.
       lifecycle {
         hook    = "prestart"
         sidecar = true
       }
 
-      # 5 s to drain, 15 s to leave, 7 s to close. Nomad allows 30 s, unless you raise max_kill_timeout.
+      # 5 s to drain, 15 s to leave, 7 s to shut down. Nomad allows at most 30 s unless you raise max_kill_timeout.
       kill_timeout = "30s"
 
       config {
@@ -71,7 +72,7 @@ job "web" {
       }
 
       env {
-        SIDELOCK_NODE             = "web-${NOMAD_SHORT_ALLOC_ID}" # not the index: during an update, two copies can have the same one
+        SIDELOCK_NODE             = "web-${NOMAD_SHORT_ALLOC_ID}" # not the index, which two allocations can share during an update
         SIDELOCK_ZONE             = "${node.datacenter}"
         SIDELOCK_DATA_DIR         = "${NOMAD_TASK_DIR}/sidelock"
         SIDELOCK_EPHEMERAL        = "true" # the data is deleted with the allocation
@@ -82,13 +83,13 @@ job "web" {
         SIDELOCK_CLUSTER_NAME     = "web"
         SIDELOCK_CLUSTER_SIZE     = "3"
         SIDELOCK_JOIN             = "file:${NOMAD_TASK_DIR}/peers"
-        SIDELOCK_DRAIN_TIMEOUT    = "5s" # the application has ended already
+        SIDELOCK_DRAIN_TIMEOUT    = "5s" # the application has already exited
         SIDELOCK_LOG_FORMAT       = "json"
         GOMEMLIMIT                = "180MiB"
       }
 
-      # The addresses of all sidecars. The sidecar reads changes without a restart. With Consul, set provider = "consul" above, and
-      # write `range service "web-sidelock|any"` here.
+      # The addresses of all sidecars, reloaded without a restart. With Consul, set provider = "consul" above, and use
+      # `range service "web-sidelock|any"` here.
       template {
         destination = "local/peers"
         change_mode = "noop"
@@ -98,7 +99,7 @@ job "web" {
 EOF
       }
 
-      # The secret, which is also read without a restart (docs/security.md).
+      # The peer secret, also reloaded without a restart (docs/security.md).
       template {
         destination = "secrets/peer.secret"
         change_mode = "noop"
@@ -110,7 +111,8 @@ EOF
 EOF
       }
 
-      # memory_max needs memory oversubscription. Without it, set memory to 256. With 64, a sidecar with 10,000 locks is killed.
+      # memory_max requires memory oversubscription. Without it, set memory to 256: at 64, a sidecar with 10,000 locks
+      # runs out of memory.
       resources {
         cpu        = 100
         memory     = 64

@@ -3,7 +3,7 @@
 scope: main
 name: db-1
 
-# The sidecar on this machine. Patroni takes it for a Consul agent.
+# The local sidecar, which Patroni treats as a Consul agent.
 consul:
   host: 127.0.0.1:5625
 
@@ -18,7 +18,7 @@ bootstrap:
     loop_wait: 10
     retry_timeout: 10
     maximum_lag_on_failover: 1048576
-    # A commit waits for a standby. Without this line, a failover can lose the latest commits.
+    # Commits wait for a standby. Without this setting, a failover can lose the latest commits.
     synchronous_mode: true
     postgresql:
       use_pg_rewind: true

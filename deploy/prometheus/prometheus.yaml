@@ -1,7 +1,7 @@
-# Three ways to find the sidecars: keep one. Each sidecar needs --ops-addr, usually with port 5627.
+# Three alternatives for discovering the sidecars; keep one. Each sidecar needs --ops-addr, usually on port 5627.
 #
-# Give each group a job of its own, with sidelock in its name. The alerts and the dashboard need this. Two groups in one job
-# raise the alert SidelockSeveralClusters.
+# The alerts and the dashboard require a separate job for each cluster, with "sidelock" in the job name. Two clusters in
+# one job trigger the SidelockSeveralClusters alert.
 
 global:
   scrape_interval: 15s
@@ -11,18 +11,19 @@ rule_files:
   - sidelock.rules.yaml
 
 scrape_configs:
-  # A fixed list.
+  # A static list of targets.
   - job_name: sidelock
     static_configs:
       - targets: ["10.0.0.1:5627", "10.0.0.2:5627", "10.0.0.3:5627"]
 
-  # Files that another program writes. Prometheus reads changes:
+  # Target files written by another program. Prometheus reloads them when they change:
   # [{"targets": ["10.0.0.1:5627", "10.0.0.2:5627"]}]
   - job_name: sidelock-files
     file_sd_configs:
       - files: ["sidelock.d/*.json"]
 
-  # The pods of ../kubernetes, by the label sidelock-group. With the Prometheus operator, use the PodMonitor instead.
+  # The pods from ../kubernetes, selected by the sidelock-group label. With the Prometheus operator, use the PodMonitor
+  # instead.
   - job_name: sidelock-pods
     kubernetes_sd_configs:
       - role: pod
@@ -30,7 +31,7 @@ scrape_configs:
       - source_labels: [__meta_kubernetes_pod_container_port_name, __meta_kubernetes_pod_label_sidelock_group]
         regex: ops;.+
         action: keep
-      # Ignore pods that have ended.
+      # Ignore terminated pods.
       - source_labels: [__meta_kubernetes_pod_phase]
         regex: Succeeded|Failed
         action: drop

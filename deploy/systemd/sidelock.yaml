@@ -5,10 +5,10 @@
 peer-secret-file: /etc/sidelock/peer.secret
 data-dir: /var/lib/sidelock/node
 
-# All interfaces. Allow only the other sidecars to reach this port.
+# Listen on all interfaces. Allow only the other sidecars to reach this port.
 peer-addr: ":5626"
 
-# Another group, such as that of a test environment, needs another name.
+# Give each cluster, such as a test environment, a different name.
 cluster-name: production
 
 # All machines, including this one. Do not change cluster-size when you add machines later.
@@ -18,9 +18,8 @@ join:
   - 10.0.0.2:5626
   - 10.0.0.3:5626
 
-# Activate this line when the group has formed. Otherwise, if all disks are lost, a new group forms at once and grants locks
-# that are still in use.
-# cluster-state: existing
+# Uncomment this line after the cluster has bootstrapped. Otherwise, if all disks are lost, a new cluster bootstraps
+# immediately and grants locks that are still in use.
 
 # For Prometheus on another machine.
 ops-addr: ":5627"

@@ -1,6 +1,6 @@
-// The sidecar's API: reads alone, with the key that the person has given, if one was needed.
+// A read-only client for the sidecar's API. It sends the API key that the user entered, if any.
 
-const keyItem = 'sidelock-api-key'; // in sessionStorage: it goes with the tab
+const keyItem = 'sidelock-api-key'; // kept in sessionStorage, so it is discarded with the tab
 
 export const key = {
   get: () => sessionStorage.getItem(keyItem),
@@ -8,7 +8,7 @@ export const key = {
   forget: () => sessionStorage.removeItem(keyItem),
 };
 
-/** An answer that is none: a problem document, with the key that was given; or (status 0) nobody answered. */
+/** A failed request: a problem document plus the API key that was sent, or status 0 if there was no response. */
 export class Problem extends Error {
   constructor({ status = 0, code = 'unreachable', detail = 'the sidecar does not answer' } = {}) {
     super(detail);
@@ -16,7 +16,7 @@ export class Problem extends Error {
   }
 }
 
-const answersWithin = 8000; // ms; a read sits out a missing Raft leader for 5 s
+const answersWithin = 8000; // ms; a read waits up to 5 s for a Raft leader
 
 async function send(path, signal) {
   const given = key.get();
@@ -28,17 +28,20 @@ async function send(path, signal) {
     throw new Problem();
   }
   if (answer.ok) return answer;
-  const problem = new Problem(await answer.json().catch(() => undefined)); // without a document: a proxy answers for a sidecar that is gone
+  const problem = new Problem(await answer.json().catch(() => undefined)); // no problem document: an HTTP proxy responded for a sidecar that is down
   throw Object.assign(problem, { given });
 }
 
-/** Path and parameters; those that are empty are left out. */
+/** Builds a URL from a path and query parameters, omitting empty parameters. */
 export function address(path, parameters = {}) {
   const given = Object.entries(parameters).filter(([, v]) => v !== '' && v !== null && v !== undefined);
   return given.length ? `${path}?${new URLSearchParams(given)}` : path;
 }
 
-/** One read. @returns {Promise<{body: any, index: number, staleness: ?number}>} */
+/**
+ * Sends one GET request.
+ * @returns {Promise<{body: any, index: number, staleness: ?number}>}
+ */
 export async function read(path, parameters) {
   const answer = await send(address(path, parameters), AbortSignal.timeout(answersWithin));
   const staleness = answer.headers.get('Sidelock-Staleness-Ms');
@@ -49,14 +52,14 @@ export async function read(path, parameters) {
   }
 }
 
-const silence = 20000; // ms; a stream that lives says something every 15 s
+const silence = 20000; // ms; a healthy stream sends an event at least every 15 s
 
 /**
- * Follows what happens until the stream ends, which it says by a Problem or by coming back. A `state` is not looked into: it may be
- * large, and the lists have all that the page shows. The first thing heard is `opened`.
+ * Follows the event stream until it closes, then returns or throws a Problem. The first event is `opened`. The body of
+ * a `state` event is not parsed, because it can be large and the lists already have everything that the page shows.
  * @param {{prefix: string, after: string}} from
  * @param {AbortSignal} signal
- * @param {(event: {event: string, id: string}) => void|false} heard false ends it
+ * @param {(event: {event: string, id: string}) => void|false} heard returns false to stop
  */
 export async function follow(from, signal, heard) {
   const quiet = new AbortController();
@@ -76,7 +79,7 @@ export async function follow(from, signal, heard) {
     }
   } finally {
     clearTimeout(timer);
-    quiet.abort(); // whatever ended it, its connection is free for others
+    quiet.abort(); // always free the connection for other requests
   }
 }
 

@@ -1,4 +1,4 @@
-// The page as a whole: what is looked at, when it is read anew, and what is said of the connection.
+// The page controller: navigation, refresh scheduling and connection status.
 
 import { Problem, follow, key, read } from './api.js';
 import { counted, detail } from './detail.js';
@@ -9,13 +9,13 @@ import { choose, controls, pastOf, showsPast } from './past.js';
 import { electionTable, keptTable, lockTable, lostList, memberTable } from './tables.js';
 import { capital, changes, duration, holdersOf, pathOf, plural, renews, verdict } from './words.js';
 
-const refreshEvery = 2000; // ms: renewals are no events, and time that is left is only known by asking
-const refreshAtLeast = 250; // ms between two refreshes, however much happens
-const lively = 4000; // ms; older data is not called live
-const retryAfter = [500, 1000, 2000, 4000]; // ms, of the stream
+const refreshEvery = 2000; // ms; renewals produce no events, so remaining TTLs must be polled
+const refreshAtLeast = 250; // minimum ms between refreshes, regardless of the event rate
+const lively = 4000; // ms; older data is not labeled live
+const retryAfter = [500, 1000, 2000, 4000]; // stream reconnect backoff, in ms
 const mostDots = 24;
 const roles = ['voter', 'spare', 'agent'];
-const remembered = 2000; // entries of the log that the feed looks back, where the sidecar remembers them
+const remembered = 2000; // log entries that the feed replays, if the sidecar still has them
 
 const cluster = { now: null, members: memberTable(byID('member-rows')) };
 const happened = feed();
@@ -36,27 +36,27 @@ const kept = keptTable(byID('kept-rows'));
 const lost = lostList(byID('kept-lost'));
 const link = { heard: 0, up: false, ever: false, locked: false };
 let opened = null; // {kind, name, view, index}
-let opener = null; // where the focus goes back to
+let opener = null; // the element that regains focus on close
 let search = '';
 
-/** One list, and the past of the names that it shows. */
+/** Creates a list and the history view for the resources that it shows. */
 function listOf(noun, kind, table, has) {
   const past = pastOf(kind, table(byID(`${kind}-rows`), missing), has);
   return [list(noun, has, past.draw), past];
 }
 
-/** Says why nobody hears of a sidecar, by its name; '' if it is there. What it holds may be dead too. */
+/** Explains why the named sidecar is missing, or returns '' if it is healthy. Its holders may be dead too. */
 function missing(name) {
   const known = (cluster.now?.members ?? []).filter((m) => m.name === name);
   if (!name || known.some((m) => m.healthy)) return '';
   if (known.length) return 'is unreachable';
-  return cluster.now?.raft_leader ? 'has left the group' : ''; // without a Raft leader, agents may be missing in the list
+  return cluster.now?.raft_leader ? 'has left the group' : ''; // without a Raft leader, the list may omit proxies
 }
 
-/** Where there is no majority only this sidecar's own replica can be read; an agent has none. */
+/** Reads use the local replica, which works without quorum. A proxy has no replica. */
 const consistency = () => (cluster.now?.node.role === 'agent' ? '' : 'local');
 
-/** Reads a list, and then the past of what it shows. Free names have a past too. */
+/** Fetches a list and then the history of its resources, including those that are currently free. */
 async function readList([l, past]) {
   await l.read({ consistency: consistency(), all: showsPast() || '' });
   await past.read({ consistency: consistency() });
@@ -76,7 +76,7 @@ async function readKept() {
 
 async function readCluster() {
   const { body } = await read('v1/cluster');
-  if (cluster.now && cluster.now.node.version !== body.node.version) location.reload(); // this page is that of another release
+  if (cluster.now && cluster.now.node.version !== body.node.version) location.reload(); // the page was served by a different release
   if (cluster.now) happened.group(changes(cluster.now, body));
   cluster.now = body;
   showMembers(false);
@@ -84,7 +84,7 @@ async function readCluster() {
   document.title = `${body.node.name}: sidelock`;
 }
 
-/** Shows the members. If this page's own sidecar is lost, the health of the others is unknown. */
+/** Renders the members. If the page's own sidecar is unreachable, the health of the others is unknown. */
 function showMembers(lost) {
   const { node, members, raft_leader: leader } = cluster.now;
   const health = (m) => (!lost ? (m.healthy ? 'healthy' : 'unreachable') : m.id === node.id ? 'unreachable' : 'unknown');
@@ -96,7 +96,9 @@ function showMembers(lost) {
   byID('group-count').classList.toggle('bad', away > 0);
 }
 
-/** Shows a dot for each member below the headline. Agents can be hundreds: only those that are unreachable have one. */
+/**
+ * Renders a dot per member below the headline. There can be hundreds of proxies, so only unreachable ones get a dot.
+ */
 function showDots(rows) {
   dots(rows.filter((m) => m.role !== 'agent' || m.health === 'unreachable').slice(0, mostDots));
 }
@@ -106,7 +108,7 @@ function notice(words) {
   show(byID('notice'), words !== '');
 }
 
-// The name that is open.
+// The detail panel.
 
 async function readDetail() {
   if (!opened) return;
@@ -135,7 +137,7 @@ function openFromAddress() {
   if (closes) (opener?.isConnected ? opener : byID('locks')).focus();
 }
 
-/** Changes the address, which says what is looked at, so that it can be sent to somebody. */
+/** Updates the URL, which encodes the current view so that it can be shared. */
 function go(changes, how = 'pushState') {
   const query = new URLSearchParams(location.search);
   for (const [k, v] of Object.entries(changes)) {
@@ -146,7 +148,7 @@ function go(changes, how = 'pushState') {
   followAddress();
 }
 
-/** Shows what the address says: the search, the view and the name that is open. */
+/** Applies the search, the view and the selected resource from the URL. */
 function followAddress() {
   const query = new URLSearchParams(location.search);
   choose(query);
@@ -171,7 +173,7 @@ function closeName() {
   if (opened) go({ lock: '', election: '' });
 }
 
-// Reading anew.
+// Refreshing.
 
 let running = false;
 let again = false;
@@ -179,24 +181,24 @@ let timer = 0;
 let last = 0;
 let took = 0;
 
-/** Reads everything that is looked at, soon; what happens meanwhile is read by the next round. */
+/** Schedules a refresh of everything visible. Changes during a refresh are picked up by the next one. */
 function refresh() {
   again = true;
   if (running || link.locked || document.hidden) return;
   clearTimeout(timer);
-  timer = setTimeout(round, Math.max(0, last + Math.max(refreshAtLeast, 3 * took) - performance.now())); // whoever is slow is asked less
+  timer = setTimeout(round, Math.max(0, last + Math.max(refreshAtLeast, 3 * took) - performance.now())); // poll a slow sidecar less often
 }
 
 async function round() {
   [running, again, last] = [true, false, performance.now()];
-  if (!cluster.now) await readCluster().catch(() => {}); // it says how the rest is to be asked for; what was wrong is said below
+  if (!cluster.now) await readCluster().catch(() => {}); // the node's role determines how to read the rest; errors are reported below
   const results = await Promise.allSettled([readCluster(), ...lists.map(readList), readKept(), readDetail()]);
   [running, took] = [false, performance.now() - last];
   const problems = results.filter((r) => r.status === 'rejected').map((r) => r.reason);
-  problems.filter((p) => !(p instanceof Problem)).forEach(reportError); // faults of this page
+  problems.filter((p) => !(p instanceof Problem)).forEach(reportError); // bugs in this page
   const refused = problems.find((p) => p.status === 401);
   if (refused) return askKey(refused);
-  link.up = results[0].reason?.status !== 0; // of the group, for which the sidecar asks nobody
+  link.up = results[0].reason?.status !== 0; // the sidecar serves the cluster request locally
   if (link.up) link.heard = performance.now();
   const worst = link.up && problems[0];
   if (worst) notice(`${capital(worst.message)} (${worst.code ?? 'a fault of this page'}).`);
@@ -208,12 +210,12 @@ async function round() {
   return undefined;
 }
 
-// The stream.
+// The event stream.
 
 let stream = new AbortController();
 let position = '';
 
-/** Begins to follow what happens, with an empty feed. */
+/** Clears the feed and starts following events. */
 function listen() {
   position = '';
   happened.clear();
@@ -221,8 +223,8 @@ function listen() {
 }
 
 /**
- * Follows what happens, and goes on where it was after each break. A page that nobody sees does not: a browser has six connections to a sidecar
- * for all of its tabs together, and a stream is one.
+ * Follows the event stream, resuming from the last position after each disconnect. Hidden tabs do not stream, because a
+ * browser allows only six connections per sidecar across all tabs and each stream uses one.
  */
 async function resume() {
   stream.abort();
@@ -244,7 +246,7 @@ async function resume() {
         if (e.event !== 'state') return true;
         happened.gap();
         if (e.id || back < 0) return true;
-        [position, back] = ['', -1]; // a state in several lines is large, and the lists have what is shown of it: go on from now
+        [position, back] = ['', -1]; // a multi-line state is large and the lists already cover it, so skip to the present
         return false;
       });
     } catch (p) {
@@ -254,24 +256,24 @@ async function resume() {
       happened.trouble(p.status === 0 ? '' : `${capital(p.message)} (${p.code ?? 'a fault of this page'}). Events follow when this is over.`);
     }
     if (signal.aborted) return undefined;
-    refresh(); // which tells whether the sidecar has gone, or the stream alone
+    refresh(); // determines whether the sidecar is down or only the stream broke
     await new Promise((wake) => { setTimeout(wake, retryAfter[Math.min(tries++, retryAfter.length - 1)]); });
   }
   return undefined;
 }
 
-/** So many entries before now, that the feed does not begin empty; -1 is from now on. */
+/** Returns the stream position `back` entries ago, so that the feed does not start empty. -1 means new events only. */
 async function start(back) {
   if (!cluster.now) await readCluster();
   const { index } = await read('v1/locks', { page_size: 1, consistency: consistency() });
   return `${Math.max(0, index - back)}.0`;
 }
 
-// The key.
+// The API key prompt.
 
 function askKey(problem) {
-  if (link.locked) return; // the stream and the reads are refused together
-  if (problem.given !== key.get()) { // that was before the person gave this one
+  if (link.locked) return; // the stream and the reads are rejected at the same time
+  if (problem.given !== key.get()) { // the request predates the current key
     refresh();
     return;
   }
@@ -301,7 +303,7 @@ function useKey(event) {
   begin();
 }
 
-// What is said of the group and of the connection.
+// Cluster and connection status.
 
 const linkWords = {
   locked: () => 'needs an API key',
@@ -312,7 +314,7 @@ const linkWords = {
   waiting: () => 'connecting',
 };
 
-/** Returns the age of the locks and elections on the page, in ms. Without a majority a replica gets older. */
+/** Returns the age of the displayed locks and elections, in ms. Without quorum, the replica becomes stale. */
 const staleness = () => performance.now() - Math.min(...lists.map(([l]) => l.asOf ?? Infinity));
 
 function linkState(age) {
@@ -355,7 +357,7 @@ function sayVerdict(state, age) {
   text(byID('because'), v.because ? `${v.because}.` : '');
 }
 
-/** Tells screen readers of changes of the group and of the connection; not of each lock. */
+/** Announces cluster and connection changes to screen readers. Individual locks are not announced. */
 const announce = (words) => text(byID('announce'), words);
 
 // Wiring.

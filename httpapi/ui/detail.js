@@ -1,21 +1,22 @@
-// One lock or election: who has it, who waits, what happened to it and why it was lost, and the command that takes it away.
+// The detail panel for a lock or election: holders, waiters, history, reasons for losses, and the force-release
+// command.
 
 import { byID, countUp, el, keyed, ownerOf, setName, show, still, text } from './dom.js';
 import { remark, timeLeft } from './tables.js';
 import { chart, fitting, grantsOf } from './timeline.js';
 import { fine, isEnd, lastRound, plural, processOf, timeOfDay } from './words.js';
 
-/** Quotes a word for a shell, if it needs that. */
+/** Quotes a word for the shell if necessary. */
 const quoted = (word) => (/^[\w/.:@%+=,-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
-/** Returns the command that ends a grant by force. The page itself only reads. */
+/** Returns the command that force-releases a grant. The page itself is read-only. */
 const command = ({ kind, name, sidecar }, token) => [
   'sidelock release --force', name, kind === 'election' && '--kind election', `--token ${token}`,
   sidecar()?.data_dir && `--data-dir ${quoted(sidecar().data_dir)}`, "--reason 'WHY'",
 ].filter(Boolean).join(' ');
 
 /**
- * The detail of one name. It is made when that is opened, and brought up to date from then on.
+ * Creates the detail panel for a resource. It is built once when opened and then updated in place.
  * @param {{kind: string, name: string, sidecar: () => ?{name: string, data_dir: ?string}, missing: (sidecar: string) => string}} what
  */
 export function detail(what) {
@@ -24,7 +25,7 @@ export function detail(what) {
   const value = el('p', { class: 'state', hidden: true });
   const holders = el('ul', { class: 'holders' });
   const queueTitle = el('h3', { hidden: true });
-  const queue = el('ol', { class: 'queue', tabindex: 0, 'aria-label': 'Waiting requests' }); // it scrolls
+  const queue = el('ol', { class: 'queue', tabindex: 0, 'aria-label': 'Waiting requests' }); // focusable because it scrolls
   const lost = el('ol', { class: 'past' });
   const past = el('ol', { class: 'past' });
   const line = chart(what.kind, { named: false });
@@ -60,7 +61,7 @@ export function detail(what) {
     show(lineTitle, grants.list.length > 0);
     const worth = history.notable.filter((e) => isEnd(e.event) || e.why);
     const begun = new Map([...history.notable, ...history.events].filter((e) => e.event === 'granted').map((e) => [e.token, Date.parse(e.at)]));
-    // The group does not count the time without a Raft leader.
+    // Cluster time excludes periods without a Raft leader.
     const whole = (e) => (e.held_ms && begun.has(e.token) ? { ...e, held_ms: Math.max(e.held_ms, Date.parse(e.at) - begun.get(e.token)) } : e);
     lists[0](counted(worth.toReversed().map(whole), eventOf));
     lists[1](counted(history.events.toReversed().map(whole), eventOf));
@@ -70,7 +71,7 @@ export function detail(what) {
   return { update, remember };
 }
 
-const mostShown = 100; // holders, and waiters; there may be thousands
+const mostShown = 100; // applies to holders and to waiters; there may be thousands
 
 function summary(what, body, holding, waiting) {
   const noun = what.kind === 'lock' ? 'Lock' : 'Election';
@@ -80,7 +81,7 @@ function summary(what, body, holding, waiting) {
   return `${noun}, ${has}${more(holding.length, 'holders')}${more(waiting.length, 'waiting')}`;
 }
 
-/** Numbers those that are alike, so that each has a key of its own. */
+/** Numbers identical items so that each has a unique key. */
 export function counted(items, key) {
   const seen = new Map();
   return items.map((item) => {
@@ -95,7 +96,7 @@ function holder(what, first) {
   const left = timeLeft();
   const renewed = el('dd');
   const value = el('dd');
-  const through = el('dd'); // another one, once a hold has been resumed there
+  const through = el('dd'); // changes when a hold is resumed through another node
   const tag = el('span', { class: 'tag' });
   const facts = el('dl', {},
     ...fact('Token', el('dd', { class: 'figures' }, String(first.token))),
@@ -122,7 +123,7 @@ function holder(what, first) {
 
 const fact = (name, dd) => [el('dt', {}, name), dd];
 
-/** How to take a grant away: the answer to whether its holder still runs decides. */
+/** Renders force-release instructions, which depend on whether the holder is still running. */
 function force(what, holder) {
   const { token } = holder;
   const sidecar = what.sidecar();
@@ -138,7 +139,10 @@ function force(what, holder) {
     copied(`${command(what, token)} --immediate`));
 }
 
-/** How to stop a holder. `sidelock run` ends its command itself: without it, the command would go on. */
+/**
+ * Renders instructions for stopping a holder. `sidelock run` stops its own command, which would keep running if
+ * sidelock were killed.
+ */
 function stopping({ owner, metadata }) {
   const job = processOf(owner);
   if (metadata.command) {
@@ -148,14 +152,14 @@ function stopping({ owner, metadata }) {
     : [el('p', {}, 'If it hangs, stop it.')];
 }
 
-/** A command with a button that copies it. */
+/** Renders a command with a copy button. */
 function copied(line) {
-  const code = el('code', {}, ...line.split(' ').flatMap((word, i) => [i ? ' ' : '', el('span', {}, word)])); // no line ends inside --token
+  const code = el('code', {}, ...line.split(' ').flatMap((word, i) => [i ? ' ' : '', el('span', {}, word)])); // avoid line breaks inside --token
   const copy = el('button', { type: 'button', class: 'quiet' }, 'Copy');
   copy.addEventListener('click', async () => {
     getSelection().selectAllChildren(code);
     const done = await navigator.clipboard?.writeText(line).then(() => true, () => false);
-    copy.textContent = done ? 'Copied' : 'Selected'; // without TLS, and not on this machine, a page may not copy
+    copy.textContent = done ? 'Copied' : 'Selected'; // the clipboard API requires TLS or localhost
   });
   return el('div', { class: 'command' }, code, copy);
 }

@@ -1,11 +1,11 @@
-// The page's elements. What comes from the API is text of strangers, so it gets in as text alone: there is no way here to make markup of it.
+// DOM helpers. API data is untrusted, so it is only ever inserted as text; nothing here can turn it into markup.
 
 import { duration, parts } from './words.js';
 
 export const byID = (id) => document.getElementById(id);
 
 /**
- * An element. Attributes that are null or false are left out; children are nodes or text.
+ * Creates an element. Attributes that are null or false are omitted. Children are nodes or strings.
  * @param {string} tag
  * @param {Object<string, string|number|boolean|null>} attributes
  */
@@ -18,28 +18,29 @@ export function el(tag, attributes = {}, ...children) {
   return node;
 }
 
-/** Sets a text, if it is another one: what is selected stays so, and a screen reader is not told twice. */
+/** Sets the text only if it changed, which preserves the selection and avoids repeated screen reader announcements. */
 export function text(node, value) {
   if (node.textContent !== value) node.textContent = value;
 }
 
-/** Returns a name as children of an element. Its lines break after separators, not inside words. */
+/** Splits a name into child nodes so that it wraps after separators rather than inside words. */
 export const breakable = (name) => parts(name).flatMap((part, i) => (i ? [el('wbr'), part] : [part]));
 
-/** Sets a name, if it is another one. */
+/** Sets a name only if it changed. */
 export function setName(node, name) {
   if (node.textContent !== name) node.replaceChildren(...breakable(name));
 }
 
-/** Returns an element with the owner of a grant, or of a request that waits. */
+/** Returns an element that shows the owner of a grant or of a waiting request. */
 export const ownerOf = (item) => el('span', { class: 'owner' }, ...breakable(item.owner));
 
 export const show = (node, yes) => { node.hidden = !yes; };
 
 /**
- * Keeps the children of a parent in step with a list. An element lives as long as its key is in the list, so that focus and selection do.
+ * Keeps a parent's children in sync with a list. An element is reused while its key is in the list, which preserves
+ * focus and selection.
  * @param {(item: any) => string} key
- * @param {(item: any) => [Node, (item: any) => void]} make the element, and how it is brought up to date
+ * @param {(item: any) => [Node, (item: any) => void]} make returns the element and its update function
  */
 export function keyed(parent, key, make) {
   const all = new Map();
@@ -63,19 +64,21 @@ export function keyed(parent, key, make) {
   };
 }
 
-// What counts by itself: elements with a time, which runs on from when it was told by the page's own clock.
+// Live timers: elements whose duration advances from the last reported value using the browser's clock.
 const clocks = new Map();
 
-/** Which of them stand, as they were told: none, those of cluster time, which stands itself without a Raft leader, or all. */
+/** Which timers are frozen: none, those in cluster time (which stops without a Raft leader), or all. */
 export const standing = { none: 0, cluster: 1, all: 2 };
 let stand = standing.none;
 
-/** An element shows how long ago something was, in cluster time or in the sidecar's own. */
+/** Makes an element show elapsed time, in cluster time or, if `own` is set, in the sidecar's local time. */
 export function countUp(node, ms, own = false) {
   set(node, { ms, way: 1, runs: own ? standing.cluster : standing.none, words: duration });
 }
 
-/** An element shows how long it is until something, and then some words. The sidecar's own time runs where cluster time stands. */
+/**
+ * Makes an element count down and then show `over`. If `own` is set, it keeps running while cluster time is stopped.
+ */
 export function countDown(node, ms, over = 'due', own = false) {
   set(node, { ms, way: -1, runs: own ? standing.cluster : standing.none, words: (left) => (left > 0 ? duration(left) : over) });
 }
@@ -93,7 +96,7 @@ function set(node, clock) {
 
 const tell = (node, c, now) => text(node, c.words(stand > c.runs ? c.ms : c.ms + c.way * (now - c.at)));
 
-/** Brings all of them up to date, and forgets those that are gone from the page. */
+/** Updates all timers and drops those that were removed from the page. */
 export function tick(which) {
   stand = which;
   const now = performance.now();

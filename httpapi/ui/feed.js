@@ -5,19 +5,19 @@ import { link } from './tables.js';
 import { fine, finder, isEnd, plural, timeOfDay } from './words.js';
 
 const kept = 500; // events
-const first = 15; // that are shown, until somebody asks for more
+const first = 15; // events shown until the user asks for more
 
 const silent = new Set(['opened', 'state', 'alive']);
 
 /**
- * Gathers events and puts them on the page together: there may be thousands a second. While the mouse or the focus is on the list it does not
- * change, and says how many events wait.
+ * Creates the feed, which renders events in batches because there may be thousands per second. While the list is
+ * hovered or focused, it is frozen and shows the number of pending events.
  */
 export function feed() {
   const list = byID('feed');
   let fresh = [];
   let asked = 0;
-  let newest = ''; // time of the last event of the stream; '' if there is none, or if events are missing after it
+  let newest = ''; // time of the latest stream event; '' if there is none or a gap follows it
   let most = first;
   let finds = finder('');
   const readers = new Set(); // mouse, focus
@@ -34,7 +34,7 @@ export function feed() {
     while (list.childElementCount > kept) list.lastElementChild.remove();
     limit();
   };
-  /** Shows the newest events that the search finds. */
+  /** Shows the newest events that match the search. */
   const limit = () => {
     const found = [...list.children].filter((li) => finds(li.dataset.words));
     for (const li of list.children) li.hidden = true;
@@ -60,26 +60,26 @@ export function feed() {
       newest = e.at;
       put(e);
     },
-    /** Adds changes of the group, which the stream does not have. */
+    /** Adds cluster changes, which are not part of the stream. */
     group(changes) {
       for (const change of changes) put({ event: 'group', at: new Date().toISOString(), ...change });
     },
-    /** Marks the place where events are missing, unless nothing came before. */
+    /** Marks a gap in the events, unless no event precedes it. */
     gap() {
       if (newest) put({ event: 'gap', at: newest });
       newest = '';
     },
-    /** Shows only events with a text in the name or the owner. */
+    /** Filters events by name or owner. */
     find(wanted) {
       finds = finder(wanted);
       limit();
     },
-    /** Says why no events come; '' takes that back. */
+    /** Shows why no events are arriving. An empty string clears the message. */
     trouble(words) {
       text(byID('feed-trouble'), words);
       show(byID('feed-trouble'), words !== '');
     },
-    /** Removes all events but those of the group, which no stream repeats. */
+    /** Removes all events except cluster changes, which a stream cannot replay. */
     clear() {
       fresh = fresh.filter((e) => e.event === 'group');
       newest = '';
@@ -90,7 +90,7 @@ export function feed() {
   };
 }
 
-/** Puts an event before the first one that is not newer. */
+/** Inserts an event in newest-first order. */
 function insert(list, e) {
   const node = line(e);
   node.dataset.at = Date.parse(e.at);
@@ -110,7 +110,10 @@ function line(e) {
 
 const lineClass = (e) => (e.event === 'group' ? `group${e.bad ? ' bad' : ''}` : isEnd(e.event) && e.event !== 'released' ? 'bad' : e.event);
 
-/** What there is to say besides. The token is in the detail: sixteen digits in each line hide the rest. */
+/**
+ * Returns an event's details. The token appears only in the detail panel, because sixteen digits per line are
+ * distracting.
+ */
 function extra(e) {
   const words = [];
   if (e.waited_ms > 0) words.push(`waited ${fine(e.waited_ms)}`);

@@ -1,16 +1,17 @@
-// The lists of locks and elections. All names are read: those with waiters come first, and a search finds any part.
+// The lock and election lists. All resources are fetched, so that those with waiters sort first and a search can match
+// any substring.
 
 import { read } from './api.js';
 import { byID, el, show, text } from './dom.js';
 import { finder } from './words.js';
 
 const perPage = 50;
-const perRead = 1000; // the most that one answer has
-const mostNames = 5000; // that are read
-const stillFor = 3000; // ms after the mouse has moved over a list, in which its rows keep their places
+const perRead = 1000; // the API's maximum page size
+const mostNames = 5000; // maximum number of resources to fetch
+const stillFor = 3000; // ms for which rows keep their order after the mouse moves over the list
 
 /**
- * One list of names.
+ * Creates a list of resources.
  * @param {string} noun locks or elections
  * @param {{holders: (item: any) => any[], waiting: (item: any) => number, queue: string}} has
  * @param {(items: any[]) => void} draw shows the items of one page
@@ -20,11 +21,11 @@ export function list(noun, has, draw) {
   const rows = section.querySelector('.rows');
   const l = { noun, asOf: null, empty: false };
   let items = [];
-  let large = false; // there are more than are read
+  let large = false; // there are more resources than are fetched
   let search = '';
   let page = 0;
-  let free = false; // the list has names that are free
-  let order = []; // of the names, as they are shown
+  let free = false; // the list includes free resources
+  let order = []; // names in display order
   let moved = -stillFor;
   rows.addEventListener('pointermove', () => { moved = performance.now(); });
 
@@ -41,7 +42,9 @@ export function list(noun, has, draw) {
   const pages = section.querySelector('.pages');
   pages.append(previous, words, following);
 
-  /** Returns what the search finds: most waiters first, then by name. Nothing moves away under a mouse or the focus. */
+  /**
+   * Returns the search results, by descending waiter count and then by name. The order is frozen during hover or focus.
+   */
   const found = () => {
     const hit = finder(search);
     const all = items.filter((i) => hit(i.name, ...has.holders(i).map((h) => h.owner))).sort((a, b) => has.waiting(b) - has.waiting(a));
@@ -71,13 +74,13 @@ export function list(noun, has, draw) {
     text(words, `${page * perPage + 1} to ${page * perPage + visible.length} of ${all.length}`);
   };
 
-  /** Looks for a text in names and owners. */
+  /** Filters the list by name or owner. */
   l.find = (wanted) => {
     [search, page, order] = [wanted, 0, []];
     paint();
   };
 
-  /** Reads the list. Of too many names it reads those that begin with what is looked for. */
+  /** Fetches the list. If there are too many resources, it fetches only those that have the search text as a prefix. */
   l.read = async (parameters) => {
     const asked = performance.now();
     const prefix = large && /^[A-Za-z0-9][A-Za-z0-9._:-]*$/.test(search) ? search : '';
@@ -89,7 +92,7 @@ export function list(noun, has, draw) {
       got.push(...body[noun]);
       [after, age] = [body.next, Math.max(age, staleness ?? 0)];
     } while (after !== null && got.length < mostNames);
-    if (prefix && prefix !== search) return; // something else is looked for by now, and is read next
+    if (prefix && prefix !== search) return; // the search has changed; the next refresh fetches it
     large = prefix !== '' || after !== null;
     [items, free, l.asOf] = [got, Boolean(parameters.all), asked - age];
     paint();

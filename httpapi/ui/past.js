@@ -1,4 +1,4 @@
-// The view of the past: one time line below the other, of the names that the lists show.
+// The history view: a timeline for each resource shown in the lists.
 
 import { read } from './api.js';
 import { byID, el, show } from './dom.js';
@@ -6,7 +6,7 @@ import { chart, fitting, grantsOf, ranges } from './timeline.js';
 import { duration, pathOf } from './words.js';
 
 /**
- * The time lines of a page of names.
+ * Creates the timelines for one page of resources.
  * @param {(items: any[]) => void} table shows the same names as a table
  */
 export function pastOf(kind, table, has) {
@@ -25,7 +25,7 @@ export function pastOf(kind, table, has) {
       else p.paint();
     },
     paint: () => lines.draw(drawn(), ...span()),
-    /** Reads the histories that have changed. Nobody needs them while the table is shown. */
+    /** Fetches the histories that have changed. It does nothing while the table view is shown. */
     async read(parameters) {
       if (!shown.past) return;
       const changed = items.filter((i) => known.get(i.name)?.index !== i.index);
@@ -34,7 +34,7 @@ export function pastOf(kind, table, has) {
         const [history, state] = await Promise.all([read(`${path}/history`, parameters), has.waiting(i) ? read(path, parameters) : { body: i }]);
         known.set(i.name, { index: i.index, past: grantsOf(history.body, state.body) });
       }));
-      all.forEach((one) => one.paint()); // they share the time that is shown
+      all.forEach((one) => one.paint()); // all timelines share one time range
     },
   };
   all.push(p);
@@ -43,9 +43,12 @@ export function pastOf(kind, table, has) {
 
 const all = [];
 
-/** What is chosen: the view, the range in ms (0: what fits), and its end (0: now). */
+/**
+ * The current selection: the view, the range in ms (0 means automatic), and the end of the range (0
+ * means now).
+ */
 const shown = { past: false, range: 0, until: 0 };
-let fits = ranges[0]; // what automatic means now
+let fits = ranges[0]; // the current automatic range
 
 export const showsPast = () => shown.past;
 
@@ -56,7 +59,7 @@ function span() {
 }
 
 /**
- * Wires the controls. `go` puts what is chosen into the address, and `changed` draws it.
+ * Sets up the controls. `go` writes the selection to the URL.
  * @param {(parameters: Object<string, string>) => void} go
  */
 export function controls(go) {
@@ -73,7 +76,7 @@ export function controls(go) {
   byID('later').addEventListener('click', shift(1));
 }
 
-/** Takes the choice from the address. */
+/** Reads the selection from the URL. */
 export function choose(query) {
   Object.assign(shown, { past: query.get('view') === 'past', range: Number(query.get('range')) || 0, until: Date.parse(query.get('until')) || 0 });
   document.body.classList.toggle('past-view', shown.past);

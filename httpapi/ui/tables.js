@@ -3,13 +3,16 @@
 import { breakable, countDown, countUp, el, keyed, ownerOf, setName, still, text } from './dom.js';
 import { capital, doubt, duration, fine } from './words.js';
 
-/** A link that opens the detail of a name; app.js takes the click. */
+/** Returns a link that opens a resource's detail panel. app.js handles the click. */
 export const link = (kind, name) => el('a', { href: `?${new URLSearchParams({ [kind]: name })}`, 'data-open': kind, 'data-name': name }, ...breakable(name));
 
 const cell = (label, attributes = {}, ...children) => el('td', { 'data-label': label, ...attributes }, ...children);
 const number = (label) => cell(label, { class: 'number' });
 
-/** Time left, as a number and as a bar. A renewal is due when a third has gone: where half has, one was missed. */
+/**
+ * Shows the remaining TTL as a number and a bar. Renewal is due after a third of the TTL, so at half, one was
+ * missed.
+ */
 export function timeLeft() {
   const words = el('span');
   const bar = el('progress', { max: 1, 'aria-hidden': 'true' });
@@ -25,10 +28,10 @@ export function timeLeft() {
   return { nodes: [words, bar], update };
 }
 
-/** What is unusual about a holder, in a word; '' if nothing is. */
+/** Returns a one-word note about an unusual holder, or ''. */
 export const remark = (holder) => holder?.ended ?? '';
 
-/** Rows of locks or of elections: they differ in where the holder, and what is special, stand. */
+/** Renders lock or election rows, which differ in where the holder and the extra details come from. */
 function names(body, missing, kind, labels, holderOf, more, waiting) {
   return keyed(body, (n) => n.name, (first) => {
     const owner = el('span', { class: 'owner' });
@@ -64,7 +67,7 @@ export const lockTable = (body, missing) => names(body, missing, 'lock', { holde
 export const electionTable = (body, missing) => names(body, missing, 'election', { holder: 'Leader', held: 'Leading for', queue: 'Standing by', nobody: 'no leader' },
   (e) => e.leader, (_, leader) => leader.value, (e) => e.candidate_count);
 
-/** What this sidecar keeps. Several may stand at one name, so the key is the place. */
+/** Renders this sidecar's holds. A resource can have several, so the key identifies the individual claim. */
 export const keptTable = (body) => keyed(body, (h) => [h.kind, h.name, h.owner, h.state, h.token, h.nth].join('\n'), (first) => {
   const state = cell('State');
   const safe = number('Valid for');
@@ -79,7 +82,7 @@ export const keptTable = (body) => keyed(body, (h) => [h.kind, h.name, h.owner, 
   }];
 });
 
-/** What holds lost here, the last one first. */
+/** Renders the holds lost on this sidecar, most recent first. */
 export const lostList = (list) => keyed(list, (l) => [l.kind, l.name, l.token, l.nth].join('\n'), (l) => {
   const ago = el('span');
   const line = el('li', { class: l.reason }, el('span', { class: 'event' }, l.reason), ' ', link(l.kind, l.name), ' ', ownerOf(l),

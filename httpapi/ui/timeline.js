@@ -1,4 +1,4 @@
-// The time line: a bar for each grant of a name, with the time that its holder had waited.
+// The timeline: one bar for each grant of a resource, preceded by the time that its holder waited.
 
 import { breakable, el, keyed, setName, show, text } from './dom.js';
 import { duration, fine, holdersOf, isEnd, plural, timeOfDay } from './words.js';
@@ -7,17 +7,18 @@ const minute = 60000;
 const hour = 60 * minute;
 const day = 24 * hour;
 
-/** The lengths of time that can be shown, in ms. */
+/** The selectable time ranges, in ms. */
 export const ranges = [1, 2, 5, 15, 30, 60, 180, 360, 720, 1440, 3 * 1440, 7 * 1440, 30 * 1440].map((n) => n * minute);
 const steps = [minute / 60, minute / 12, minute / 6, minute / 4, minute / 2, minute, 2 * minute, 5 * minute, 10 * minute, 15 * minute, 30 * minute, hour, 2 * hour, 4 * hour, 12 * hour, day, 2 * day, 7 * day];
 const mostMarks = 6;
-const remembered = 32; // events of a name; see HistoryLength
+const remembered = 32; // events retained per resource; see HistoryLength
 
 const endings = { released: 'released', expired: 'expired', forced: 'forced', disconnected: 'lost' };
 
 /**
- * Returns the grants of a history and the requests that wait, oldest first. Times are in ms since 1970. `to` is null while a grant lasts.
- * @param {any} state the lock or election as it is now
+ * Returns the grants in a history and the waiting requests, oldest first. Times are Unix milliseconds. `to` is null
+ * while a grant is held.
+ * @param {any} state the current state of the lock or election
  */
 export function grantsOf(history, state) {
   const all = new Map();
@@ -29,7 +30,7 @@ export function grantsOf(history, state) {
     else continue;
     all.set(e.token, Object.assign(g, { waited: e.waited_ms, via: e.via_node }));
   }
-  for (const h of holdersOf(state)) { // of many, the history has forgotten some grants
+  for (const h of holdersOf(state)) { // with many holders, the history may have dropped some grants
     if (!h.ended && !all.has(h.token)) all.set(h.token, { key: String(h.token), owner: h.owner, from: Date.parse(h.granted_at), to: null, how: 'held', waited: 0, via: h.via_node });
   }
   const waits = (state.queue ?? state.candidates ?? []).map((w, i) => ({ key: `${w.owner} ${i}`, owner: w.owner, from: null, to: null, how: 'waiting', since: Date.now() - w.waited_ms }));
@@ -38,7 +39,7 @@ export function grantsOf(history, state) {
   return { list: list.sort((a, b) => a.since - b.since), known: complete ? 0 : Date.parse(history.events[0].at) };
 }
 
-/** Returns the time, in ms, that shows all grants; or most of them, where a few are far older. */
+/** Returns a range in ms that covers all grants, or most of them if a few are much older. */
 export function fitting(pasts) {
   const ages = pasts.flatMap((p) => p.list.map((g) => Date.now() - g.since)).sort((a, b) => a - b);
   const [most, all] = [ages[Math.floor((ages.length - 1) * 0.8)] ?? minute, ages.at(-1) ?? minute];
@@ -53,9 +54,9 @@ function tell(g) {
     g.waited > 0 && `had waited ${fine(g.waited)}`, g.to !== null && g.event, g.why && `“${g.why}”`, `through ${g.via}`].filter(Boolean).join(' · ');
 }
 
-/** Puts each grant into the first lane that is free then. Returns the number of lanes. */
+/** Assigns each grant to the first lane that is free at its start, and returns the number of lanes. */
 function arrange(list) {
-  const free = []; // from when on each lane is
+  const free = []; // the time at which each lane becomes free
   for (const g of list) {
     let lane = free.findIndex((t) => t <= g.since);
     if (lane < 0) lane = free.length;
@@ -68,8 +69,9 @@ function arrange(list) {
 const percent = (x) => `${(100 * x).toFixed(3)}%`;
 
 /**
- * Returns a chart and the function that draws it. Its bars are links to the name. Tab reaches the latest one, and the arrow keys go on from there.
- * @param {{named: boolean}} how whether each row begins with its name
+ * Returns a chart and its draw function. Each bar links to its resource. Tab focuses the latest bar, and the arrow keys
+ * move from there.
+ * @param {{named: boolean}} how whether each row is labeled with its name
  */
 export function chart(kind, { named }) {
   const marks = el('div', { class: 'marks', 'aria-hidden': 'true' });
@@ -122,7 +124,7 @@ export function chart(kind, { named }) {
   rows.addEventListener('focusin', tellOf);
   rows.addEventListener('keydown', walk);
   return { node,
-    /** Draws rows of {name, past} from one time to another. */
+    /** Draws rows of {name, past} for the given time range. */
     draw(items, begin, end) {
       [from, to] = [begin, end];
       show(node, items.length > 0);
@@ -141,7 +143,7 @@ function summary(list) {
   return [plural(grants.length, 'grant'), longest >= 1 && `longest wait ${fine(Math.round(longest))}`].filter(Boolean).join(', ');
 }
 
-/** Moves the focus from bar to bar: left and right in time, up and down between names. */
+/** Moves the focus between bars: left and right in time, up and down between resources. */
 function walk(e) {
   const link = e.target.closest('.bar a');
   const by = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }[e.key];
@@ -151,12 +153,12 @@ function walk(e) {
   const row = lines.findIndex((bars) => bars.includes(link));
   const next = by[0] ? lines[row][lines[row].indexOf(link) + by[0]] : lines[row + by[1]]?.at(-1);
   if (!next) return;
-  if (by[0]) link.tabIndex = -1; // each row has one bar that Tab reaches
+  if (by[0]) link.tabIndex = -1; // each row has exactly one tab stop
   next.tabIndex = 0;
   next.focus();
 }
 
-/** Returns round times between two others. */
+/** Returns tick marks at round times within a range. */
 function ticks(from, to) {
   const step = steps.find((s) => (to - from) / s <= mostMarks) ?? steps.at(-1);
   const zone = new Date(to).getTimezoneOffset() * minute;
@@ -164,6 +166,6 @@ function ticks(from, to) {
   return Array.from({ length: Math.ceil((to - first) / step) }, (_, i) => first + i * step);
 }
 
-/** The time of day, or the day where a range has several. */
+/** Formats a tick label as the time of day, or as the date if the range exceeds a day. */
 const markWords = (t, range) => new Date(t).toLocaleString('en-GB', range > day ? { day: 'numeric', month: 'short' }
   : { hour: '2-digit', minute: '2-digit', ...(range > 2 * minute ? {} : { second: '2-digit' }) });

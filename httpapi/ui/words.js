@@ -1,10 +1,13 @@
-// Words for people. Nothing here touches the page.
+// Human-readable formatting. Nothing here touches the DOM.
 
 export const plural = (n, one, many = `${one}s`) => `${n} ${n === 1 ? one : many}`;
 
 export const capital = (s) => s.charAt(0).toUpperCase() + s.slice(1);
 
-/** A duration with its two greatest units: 8m 12s. Rounded down: time that is left must not be overstated. */
+/**
+ * Formats a duration with its two largest units, such as 8m 12s. It rounds down so that remaining time is never
+ * overstated.
+ */
 export function duration(ms) {
   const s = Math.floor(Math.max(0, ms) / 1000);
   if (s < 60) return `${s}s`;
@@ -15,10 +18,10 @@ export function duration(ms) {
 
 const pad = (n) => String(n).padStart(2, '0');
 
-/** The same, with milliseconds where it is short. */
+/** Like duration, but with subsecond precision for short durations. */
 export const fine = (ms) => (ms < 1000 ? `${ms}ms` : ms < 10000 ? `${(Math.floor(ms / 100) / 10).toFixed(1)}s` : duration(ms));
 
-/** The time of day of an RFC 3339 time, and the date where that is not today's. */
+/** Formats an RFC 3339 timestamp as a time of day, adding the date unless it is today. */
 export function timeOfDay(at) {
   const t = new Date(at);
   const time = t.toLocaleTimeString('en-GB');
@@ -28,16 +31,19 @@ export function timeOfDay(at) {
 const places = { lock: 'v1/locks', election: 'v1/elections' };
 export const pathOf = ({ kind, name }) => `${places[kind]}/${encodeURIComponent(name)}`;
 
-/** The holders of a lock, or the leader of an election. */
+/** Returns the holders of a lock or the leader of an election. */
 export const holdersOf = (item) => item.holders ?? (item.leader ? [item.leader] : []);
 
-/** Returns a test for a search: it finds texts that contain any of its words. */
+/** Returns a predicate that matches texts containing any word of the search. */
 export function finder(search) {
   const wanted = search.toLowerCase().split(/\s+/).filter(Boolean);
   return (...texts) => wanted.length === 0 || texts.some((t) => wanted.some((w) => t.toLowerCase().includes(w)));
 }
 
-/** The command that ends a holder, and its host, if `sidelock run` or the Go client made the name of the owner; else null. */
+/**
+ * Returns an owner's host and a command that kills it, or null unless `sidelock run` or the Go client generated the
+ * name.
+ */
 export function processOf(owner) {
   const [, host, pid] = /^([A-Za-z0-9][\w.-]*):([2-9]|[1-9]\d{1,6})$/.exec(owner) ?? [];
   return pid ? { host, command: `kill -9 ${pid}` } : null;
@@ -48,7 +54,7 @@ const ends = new Set(['released', 'expired', 'disconnected', 'forced']);
 /** Reports whether an event ends a grant. */
 export const isEnd = (event) => ends.has(event);
 
-/** Says how the last round of a job went, or that it runs, and when the next one is due. */
+/** Describes the state of a job's latest round and when the next one is due. */
 export function lastRound(r) {
   const how = r.state === 'failed' ? `failed with exit code ${r.exit}` : r.state === 'lost' ? 'was begun, and did not end' : r.state === 'done' ? 'is done' : 'runs';
   const due = r.next_at && Date.parse(r.next_at) < Date.now() ? 'is due, and was not begun' : r.next_at && `is due at ${timeOfDay(r.next_at)}`;
@@ -61,20 +67,20 @@ const doubts = {
   outcome_unknown: 'no answer came',
 };
 
-/** Why a renewal failed, in words where there are better ones than the error's code. */
+/** Describes why a renewal failed, falling back to the error code. */
 export const doubt = (code) => doubts[code] ?? code;
 
-/** Whether the group grants and renews; where it does not, cluster time stands still. */
+/** Reports whether the cluster can grant and renew. If it cannot, cluster time is stopped. */
 export const renews = (cluster) => cluster.raft_leader !== null && cluster.failure_tolerance >= 0;
 
 const moods = { healthy: 'good', at_risk: 'warn', full: 'bad', stopped: 'bad' };
 
-/** The state of the group, as `sidelock status` prints it: {mood, headline, because}. */
+/** Returns the cluster's health as `sidelock status` prints it: {mood, headline, because}. */
 export function verdict({ health }) {
   return { mood: moods[health.state], headline: capital(health.says), because: [...health.causes, ...health.notes].join('. ') };
 }
 
-/** Describes what changed in the group between two answers of /v1/cluster: [{words, bad}]. */
+/** Describes the changes between two /v1/cluster responses: [{words, bad}]. */
 export function changes(before, now) {
   const called = (m) => m.name || m.id;
   const was = new Map(before.members.map((m) => [m.id, m]));
@@ -92,5 +98,5 @@ export function changes(before, now) {
   return found;
 }
 
-/** Splits a name where a line may break: after a separator. */
+/** Splits a name after each separator, where a line may wrap. */
 export const parts = (name) => name.split(/(?<=[._:@/,=-])(?=[^._:@/,=-])/);

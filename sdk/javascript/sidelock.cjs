@@ -1,22 +1,22 @@
 "use strict";
-// Locks and elections through a sidelock sidecar.
+// Distributed locks and leader election through a sidelock sidecar.
 //
-// This is one file without dependencies, for Node.js 18 or later. sidelock.d.cts has its types and
+// This is a single file with no dependencies, for Node.js 18 or later. See sidelock.d.cts for types and
 // options.
 //
 //     import { withLock, onLeading } from "./sidelock.cjs"; // or require
 //
 //     await withLock("payments", async (signal, token) => charge(order, signal));
 //
-// The sidecar keeps the lock until the work has ended, also while this process is busy. If the lock
-// is lost, the signal is aborted before others can have it, and withLock rejects with Lost.
+// The sidecar renews the lock until the work finishes, even while this process is busy. If the lock is
+// lost, the signal is aborted before anyone else can acquire it, and withLock rejects with Lost.
 //
-// The work also gets an object: what it saves with saved.save("row 4") is for the next holder, who gets
-// it with saved.load().
+// The work's third argument stores a checkpoint: saved.save("row 4") writes a value that the next
+// holder can read with saved.load().
 //
-// Variables: SIDELOCK_SERVER is the address of the sidecar (http://localhost:5625, or unix:///path),
-// SIDELOCK_API_KEY the API key or SIDELOCK_API_KEY_FILE a file with it, and SIDELOCK_API_CA the file
-// with the CA of an https:// address.
+// Environment variables: SIDELOCK_SERVER is the sidecar's address (default http://localhost:5625, or
+// unix:///path). SIDELOCK_API_KEY is the API key, or SIDELOCK_API_KEY_FILE names a file that contains
+// it. SIDELOCK_API_CA names the CA file for an https:// address.
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
@@ -27,9 +27,9 @@ const https = require("node:https");
 const os = require("node:os");
 const { setTimeout: sleep } = require("node:timers/promises");
 
-const LOOK = 200; // ms between two looks at the clock
-const PAUSE = 1000; // ms without a look: this process did not run, or was busy
-const CATCH_UP = 500; // ms for an answer after that
+const LOOK = 200; // ms between deadline checks
+const PAUSE = 1000; // a longer gap in ms means that the process was paused or busy
+const CATCH_UP = 500; // ms to wait for a response after a pause
 
 class Held extends Error {
   code = "lock_held";
@@ -46,14 +46,14 @@ async function onLeading(name, work, options = {}) {
       return await run("election", name, work, options);
     } catch (error) {
       if (!(error instanceof Lost || error instanceof Unavailable)) throw error;
-      if (`${error}` !== latest) console.error(`${error}; trying again`); // once for each outage
+      if (`${error}` !== latest) console.error(`${error}; trying again`); // log once per outage
       latest = `${error}`;
       await sleep(1000, undefined, { signal: options.signal });
     }
   }
 }
 
-const outer = new AsyncLocalStorage(); // the grants under which a task runs
+const outer = new AsyncLocalStorage(); // the grants held by the current async task
 
 async function run(kind, name, work, options) {
   const grant = new Grant(kind, name, options), others = outer.getStore() ?? [];
@@ -76,30 +76,30 @@ async function run(kind, name, work, options) {
   return result;
 }
 
-// now returns milliseconds by a clock that runs while the machine sleeps. On Linux, Node's own clock
-// does not. The file stays open: the process may run out of file descriptors.
+// now returns monotonic milliseconds, including suspended time, which Node's own clock omits on Linux.
+// The file is kept open in case the process runs out of file descriptors.
 const UPTIME = "/proc/uptime";
 const uptime = existsSync(UPTIME) ? openSync(UPTIME) : null, text = Buffer.alloc(64);
 const now = uptime === null
   ? () => performance.now()
   : () => 1000 * parseFloat(text.latin1Slice(0, readSync(uptime, text, 0, text.length, 0)));
 
-let ca; // of an https:// address
+let ca; // the CA for an https:// address
 const readCA = () => {
   if (process.env.SIDELOCK_API_CA) ca ??= readFileSync(process.env.SIDELOCK_API_CA);
   return ca;
 };
 
-// readKey returns the API key. Its file may be replaced at any time.
+// readKey returns the API key. The key file is reread because it may be rotated.
 const readKey = () => {
   const { SIDELOCK_API_KEY: key, SIDELOCK_API_KEY_FILE: file } = process.env;
   return key || !file ? key : readFileSync(file, "utf8");
 };
 
-const outages = new Map(); // of servers: when it began, and when it was last noticed
+const outages = new Map(); // per server: when the outage started and was last observed
 
-// outage returns for how long a server has not served this process. During a long outage each call
-// fails at once. Otherwise all requests to a site would wait.
+// outage returns how long a server has been unavailable to this process. During a long outage, calls
+// fail fast so that they do not stall all of the application's requests.
 function outage(server, since) {
   const { began, noticed } = outages.get(server) ?? { began: since, noticed: since };
   const first = now() - noticed < 30000 ? Math.min(began, since) : since;
@@ -107,7 +107,7 @@ function outage(server, since) {
   return now() - first;
 }
 
-// Grant is the lock of one call.
+// Grant is the state of a single lock acquisition.
 class Grant {
   constructor(kind, name, { wait, ttl = 15, patience = 5, server, apiKey, signal, ...parameters }) {
     if (typeof name !== "string") throw new TypeError(`the name must be a string, not ${name}`);
@@ -121,25 +121,25 @@ class Grant {
     this.which = { kind, name };
     const owner = `${os.hostname()}:${process.pid}`;
     this.parameters = { owner, ttl: `${Math.round(1000 * ttl)}ms`, ...parameters };
-    this.lease = randomUUID(); // an ID of its own makes every call safe to repeat
+    this.lease = randomUUID(); // a client-chosen ID makes every request idempotent
     this.token = null;
     this.ttl = 15000;
     this.until = 0; // the safe deadline
-    this.lost = null; // why the lock is lost
-    this.version = 0; // of what is saved, as last known; 0: nothing
-    this.released = 0; // status of the answer to the release; 0: none yet
-    this.result = { unused: true }; // what the release says about the work
-    this.over = false; // the work has ended
+    this.lost = null; // why the lock was lost
+    this.version = 0; // last known version of the saved value; 0 if none
+    this.released = 0; // status of the release response; 0 if none yet
+    this.result = { unused: true }; // work outcome, sent with the release
+    this.over = false; // the work has finished
 
-    this.pipe = null; // the connection; null: there is none
+    this.pipe = null; // null while disconnected
     this.queued = false;
     this.waitUntil = wait === undefined ? Infinity : now() + 1000 * wait;
     this.patience = 1000 * patience;
-    this.served = now(); // when a sidecar last did something for this grant
-    this.held = false; // keep runs
+    this.served = now(); // when a sidecar last served this grant
+    this.held = false; // keep is running
     this.looked = this.catchingUp = 0; // see judge
 
-    this.abort = new AbortController(); // for the work
+    this.abort = new AbortController(); // cancels the work
     this.caller = signal;
     this.stop = () => this.abort.abort(signal.reason);
   }
@@ -159,7 +159,7 @@ class Grant {
     const body = data === undefined || data === null ? undefined : encode();
     let unknown = false;
     for (let status = 0; status !== 200;) {
-      // The version that it replaces keeps a late copy of the call from undoing the next one.
+      // The version check prevents a delayed duplicate from overwriting a later save.
       const query = `?token=${this.token}&version=${this.version}`;
       const answer = await this.ask(body ? "PUT" : "DELETE", query, body, () => { unknown = true; }).catch((error) => {
         if (unknown) error.message += "; an earlier attempt may have saved the value";
@@ -170,8 +170,8 @@ class Grant {
     }
   }
 
-  // ask makes a call for what is saved. It returns an answer of 200, no_value or value_changed.
-  // It calls onUnknown for each attempt that may have taken effect.
+  // ask sends a request for the saved value, retrying until the response is 200, no_value or
+  // value_changed. It calls onUnknown for each attempt that may have taken effect.
   async ask(method, query, body, onUnknown) {
     for (;; await sleep(LOOK)) {
       if (this.lost || this.over) throw this.loss();
@@ -181,7 +181,7 @@ class Grant {
         refusal = answer.status === 200 ? {} : JSON.parse(answer.data);
       } catch (error) {
         if (error.code !== "ECONNREFUSED") onUnknown?.();
-        continue; // until a sidecar answers, or the lock is lost
+        continue; // retry until a sidecar responds or the lock is lost
       }
       const { code, detail, retryable } = refusal;
       if (code === "outcome_unknown") onUnknown?.();
@@ -194,7 +194,7 @@ class Grant {
     }
   }
 
-  // begin returns when the lock is certain. From then on, keep keeps it.
+  // begin resolves once the lock is guaranteed. After that, keep maintains it.
   async begin() {
     try {
       while (!this.isCertain()) {
@@ -220,11 +220,11 @@ class Grant {
       await this.step();
       this.judge();
     }
-    if (!this.over) this.abort.abort(this.loss()); // until end, the lock stays taken for the work
+    if (!this.over) this.abort.abort(this.loss()); // the lock stays reserved until end is called
   }
 
-  // end releases the lock after the work, and throws Lost if it was lost before. What the work has
-  // left running, such as the rest of a Promise.all that has failed, is aborted first.
+  // end releases the lock after the work, and throws Lost if it was already lost. It first aborts
+  // anything that the work left running, such as the rest of a failed Promise.all.
   async end(failure) {
     this.caller?.removeEventListener("abort", this.stop);
     const { lost } = this, certain = this.isCertain();
@@ -241,7 +241,7 @@ class Grant {
     }
   }
 
-  // tell waits until the group knows that the round is done. Otherwise, others would repeat it.
+  // tell waits until the cluster has recorded the round as done, so that it is not repeated.
   async tell() {
     console.error(`${this.what}: the round is done, but no sidecar answers; waiting to say so`);
     const limit = now() + 3600000;
@@ -251,7 +251,7 @@ class Grant {
     }
   }
 
-  // releaseLater repeats the release. Otherwise others would wait for the TTL.
+  // releaseLater retries the release, so that waiters do not have to wait for the TTL.
   async releaseLater() {
     while (!this.released && now() < this.until) {
       await sleep(LOOK, undefined, { ref: false });
@@ -263,13 +263,13 @@ class Grant {
     return now() < this.endBy();
   }
 
-  // endBy returns when the work must end: some time before the safe deadline.
+  // endBy returns when the work must stop, which is shortly before the safe deadline.
   endBy() {
     return this.until - Math.max(50, this.ttl / 20);
   }
 
-  // judge gives the lock up when its time is over. If this process was paused or busy, the sidecar
-  // may have renewed the lock, and gets a moment to say so.
+  // judge marks the lock as lost once its deadline passes. If this process was paused or busy, the
+  // sidecar may have renewed the lock, so it gets a short grace period to confirm that.
   judge() {
     const { pipe } = this, time = now(), endBy = this.endBy();
     if (time - this.looked > PAUSE) this.catchingUp = time + CATCH_UP;
@@ -280,7 +280,7 @@ class Grant {
     }
   }
 
-  // step listens to the sidecar for a moment.
+  // step waits briefly for messages from the sidecar and handles them.
   async step() {
     this.pipe ??= this.connect();
     const { pipe } = this;
@@ -316,7 +316,7 @@ class Grant {
 
   async take(line) {
     const { status, event } = line;
-    if (line.holds) { // the answer to ask: the time counts from the question
+    if (line.holds) { // keepalive response; validity counts from when the keepalive was sent
       this.pipe.asking = false;
       for (const held of line.holds) {
         this.until = Math.max(this.until, this.pipe.asked + held.valid_for_ms);
@@ -324,7 +324,7 @@ class Grant {
       if (this.queued) this.served = now();
     } else if (event === "lost") {
       this.lost = line.why ?? line.reason;
-    } else if (event) { // queued; for jeopardy, the deadline decides
+    } else if (event) { // queued; jeopardy is left to the deadline check
       this.queued = true;
       this.served = now();
       outages.delete(this.server.href);
@@ -334,7 +334,7 @@ class Grant {
       this.pipe.ask();
       outages.delete(this.server.href);
     } else if (status < 300 || (this.token && [409, 410, 423].includes(status))) {
-      this.lost = line.reason ?? "expired"; // the group has forgotten the lease
+      this.lost = line.reason ?? "expired"; // the cluster no longer knows the lease
     } else {
       await this.takeRefusal(status, line);
     }
@@ -342,12 +342,12 @@ class Grant {
 
   async takeRefusal(status, line) {
     const text = `${this.what}: ${line.detail ?? line.title}`;
-    if (status === 423 || status === 409) { // 409: the round is over
+    if (status === 423 || status === 409) { // 409: the round has already finished
       const holders = (line.holders ?? []).map((holder) => holder.owner).join(", ");
       const error = new Held(holders ? `${this.what} is held by ${holders}` : text);
       throw Object.assign(error, { code: line.code });
     }
-    if (status === 410) this.startAgain(); // the place in the queue is lost
+    if (status === 410) this.startAgain(); // the queue position was lost
     else if (this.token || status >= 500 || line.retryable) await this.retry(text);
     else throw new Error(text);
   }
@@ -367,13 +367,13 @@ class Grant {
     await sleep(this.held ? 20 : LOOK);
   }
 
-  // hangUp ends the connection. A sidecar that notices it releases the lock.
+  // hangUp closes the connection. The sidecar releases the lock when it detects the disconnect.
   hangUp() {
     this.pipe?.close();
     this.pipe = null;
   }
 
-  // release sets released if a sidecar answers within two seconds.
+  // release sends a release request, and sets released if a sidecar responds within two seconds.
   async release(more) {
     const pipe = new Pipe(this.server, this.key, more), limit = now() + 2000;
     this.call(pipe, "release", this.result);
@@ -386,7 +386,7 @@ class Grant {
   }
 }
 
-// lookup finds the addresses of a server. In each turn another one is the first: a sidecar may hang.
+// lookup resolves a server, putting a different address first on each turn in case a sidecar is hung.
 const lookup = (turn) => (host, options, done) => {
   dns.lookup(host, { ...options, all: true }, (error, found = []) => {
     const first = found[turn % found.length];
@@ -395,7 +395,7 @@ const lookup = (turn) => (host, options, done) => {
   });
 };
 
-// open begins a request on a connection of its own.
+// open starts a request on a dedicated connection.
 function open(server, key, method, path, type, more) {
   const headers = { "Content-Type": type, Connection: "close" };
   if (key) headers.Authorization = `Bearer ${key}`;
@@ -405,7 +405,7 @@ function open(server, key, method, path, type, more) {
   return request(new URL(`${pathname.replace(/\/$/, "")}${path}`, server), options);
 }
 
-// call makes one plain call.
+// call sends a single request outside the pipeline.
 function call(server, key, method, path, body) {
   return new Promise((done, fail) => {
     const request = open(server, key, method, path, "application/json");
@@ -419,14 +419,14 @@ function call(server, key, method, path, body) {
   });
 }
 
-// Pipe is a connection for calls and answers, each a line of JSON: POST /v1/pipeline.
+// Pipe is a POST /v1/pipeline connection. Requests and responses are newline-delimited JSON.
 class Pipe {
   constructor(server, key, more) {
-    this.asked = now(); // the last question
-    this.asking = false; // it is open
+    this.asked = now(); // when the last keepalive was sent
+    this.asking = false; // a keepalive is in flight
     this.calls = 0;
     this.lines = [];
-    this.error = null; // why the connection has ended
+    this.error = null; // why the connection closed
     this.wake = () => {};
     this.request = open(server, key, "POST", "/v1/pipeline", "application/x-ndjson", more);
     this.request.on("response", (answer) => this.listen(answer));
@@ -445,7 +445,7 @@ class Pipe {
       this.wake();
     }).on("end", () => {
       const { statusCode: status } = answer;
-      if (status !== 200) this.take(text, { status }); // one refusal of all calls
+      if (status !== 200) this.take(text, { status }); // the whole pipeline was rejected
       this.end(new Error("it has ended the connection"));
     });
   }
@@ -473,7 +473,7 @@ class Pipe {
     this.request.write(`${JSON.stringify({ id: this.calls, ...call })}\n`);
   }
 
-  // ask asks for how long the lock is certain, unless that is open already.
+  // ask sends a keepalive to learn the lock's validity, unless one is already in flight.
   ask() {
     if (this.asking) return;
     this.asked = now();
@@ -481,8 +481,8 @@ class Pipe {
     this.send({ do: "alive" });
   }
 
-  // read returns the lines that come within a time. After a pause, what has come meanwhile counts:
-  // the sockets are read between the timers and setImmediate.
+  // read returns the lines received within ms. Data that arrived during a process pause is included,
+  // because Node polls sockets between timers and setImmediate callbacks.
   async read(ms) {
     if (!this.lines.length && !this.error) {
       await new Promise((done) => {

@@ -1,4 +1,4 @@
-// What only JavaScript has. The conformance test, sdk/README.md, has the faults of a sidecar.
+// JavaScript-specific tests. The conformance test (sdk/README.md) covers sidecar failures.
 // Run: SIDELOCK_SERVER=URL node --test test.mjs
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -118,9 +118,9 @@ test("the work does not begin if the lock is lost at once", async (t) => {
     if (call.do !== "alive" || !lease) return;
     const first = lease;
     lease = "";
-    setImmediate(() => { // the event loop is busy, so the answer and the loss come together
+    setImmediate(() => { // block the event loop so that the response and the loss arrive together
       curl(`locks/${lock}`, "-XDELETE", `-dlease=${first}`);
-      while (curl(`clients?prefix=${lock}`).total); // until the sidecar has told of the loss
+      while (curl(`clients?prefix=${lock}`).total); // until the sidecar has reported the loss
       curl(`locks/${lock}`, "-downer=rival", "-dttl=5s");
     });
   });

@@ -1,29 +1,29 @@
-"""Locks and elections through a sidelock sidecar.
+"""Distributed locks and leader election through a sidelock sidecar.
 
-This is one file without dependencies, for Python 3.8 or later.
+This is a single file with no dependencies, for Python 3.8 or later.
 
     from sidelock import lock
 
-    with lock("payments"):         # waits until nobody else has the lock
+    with lock("payments"):         # blocks until the lock is acquired
         charge(order)
 
-    @lock("report", wait=0)        # raises Held if others have it
+    @lock("report", wait=0)        # raises Held if the lock is held
     def report(): ...
 
-    with lock("nightly", round="2026-12-22"):  # raises Held if others have done this round
+    with lock("nightly", round="2026-12-22"):  # raises Held if this round is already done
         report()
 
-Threads and forked processes may share a lock object: each block has a grant of its own. The
-sidecar keeps the lock, also while this process is busy. If the lock is lost, the block is
-interrupted before others can have it, and raises Lost. In the main thread, this also ends a call
-that blocks, such as subprocess.run.
+Threads and forked processes may share a lock object, because each block gets its own grant. The sidecar
+renews the lock, even while this process is busy. If the lock is lost, the block is interrupted before anyone
+else can acquire it, and raises Lost. In the main thread, this also interrupts blocking calls such as
+subprocess.run.
 
-`with lock(…) as grant` gives grant.token, the fencing token, and grant.check(), which raises Lost.
-grant.save(b"row 4") is for the next holder, who gets it with grant.load().
+`with lock(…) as grant` provides grant.token, the fencing token, and grant.check(), which raises Lost if the
+lock is lost. grant.save(b"row 4") stores a checkpoint that the next holder can read with grant.load().
 
-Variables: SIDELOCK_SERVER is the address of the sidecar (http://localhost:5625, or unix:///path),
-SIDELOCK_API_KEY the API key or SIDELOCK_API_KEY_FILE a file with it, and SIDELOCK_API_CA the file
-with the CA of an https:// address.
+Environment variables: SIDELOCK_SERVER is the sidecar's address (default http://localhost:5625, or
+unix:///path). SIDELOCK_API_KEY is the API key, or SIDELOCK_API_KEY_FILE names a file that contains it.
+SIDELOCK_API_CA names the CA file for an https:// address.
 """
 import base64
 import contextlib
@@ -46,57 +46,57 @@ import weakref
 
 try:
     import ctypes
-except ImportError:  # then a loss interrupts only the main thread
+except ImportError:  # without ctypes, a loss can interrupt only the main thread
     ctypes = None
 
 __all__ = ["lock", "election", "on_leading", "Held", "Lost", "Unavailable", "Interrupted"]
 
-LOOK = 0.2  # seconds between two looks at the clock
-PAUSE = 1  # seconds without a look: this process did not run
-CATCH_UP = 0.5  # seconds for an answer after that
+LOOK = 0.2  # seconds between deadline checks
+PAUSE = 1  # a longer gap in seconds means that the process was paused
+CATCH_UP = 0.5  # seconds to wait for a response after a pause
 
 _log = logging.getLogger("sidelock")
 
 
 class Held(Exception):
-    """Others have the lock, and it was not free in time. Or the round is over.
+    """The lock did not become available in time, or the round has already finished.
 
-    code is that of the HTTP API: "lock_held", "wait_timeout", "round_done" or "round_failed".
+    code is the API error code: "lock_held", "wait_timeout", "round_done" or "round_failed".
     """
 
     code = "lock_held"
 
 
 class Lost(Exception):
-    """The lock was lost before the end of the block. The work may be half done."""
+    """The lock was lost before the block finished. The work may be incomplete."""
 
 
 class Unavailable(Exception):
-    """No sidecar answered, or there is no quorum. A grant that arrived unnoticed expires by itself."""
+    """No sidecar responded, or there is no quorum. Any undelivered grant expires on its own."""
 
 
 class Interrupted(KeyboardInterrupt):
-    """Ends a block whose lock is lost, and then becomes Lost.
+    """Aborts a block whose lock is lost. It is converted to Lost when the block exits.
 
-    `except Exception` in the block does not catch it. Like Ctrl-C, it ends an event loop of
-    asyncio, which would keep any other exception in one of its tasks.
+    `except Exception` in the block does not catch it. Like Ctrl-C, it stops an asyncio event loop, which
+    would store any other exception in one of its tasks.
     """
 
 
 class _Exit:
-    """The method __exit__ of a lock.
+    """A descriptor for a lock's __exit__ method.
 
-    An exception of a signal handler, such as Ctrl-C, can come when __exit__ begins, which then does
-    nothing. But `with` keeps the bound method until the block is over, so that _is_left notices it.
+    A signal handler's exception, such as Ctrl-C, can be raised on entry to __exit__ and skip its body.
+    `with` references the bound method until the block exits, which lets _is_left detect that.
     """
 
-    latest = threading.local()  # .method is a reference to that of the `with` that begins
+    latest = threading.local()  # .method weakly references the __exit__ of the newest `with`
 
     def __init__(self, function):
         self.function = function
 
     def __get__(self, of, kind=None):
-        if of is None:  # an ExitStack calls the function
+        if of is None:  # ExitStack looks the function up on the class
             self.latest.method = None
             return self.function
         method = types.MethodType(self.function, of)
@@ -105,16 +105,16 @@ class _Exit:
 
 
 class lock:
-    """A lock, for `with` and as a decorator.
+    """A distributed lock, usable as a context manager or a decorator.
 
-    wait: seconds to wait while others have it; None: as long as it takes.
-    ttl: seconds for which it stays taken after this machine has failed.
-    patience: seconds to wait for a sidecar that does not answer.
-    server, api_key: instead of the variables.
-    All other parameters are those of the HTTP API, such as limit=2 or owner="web-1".
+    wait: seconds to wait while the lock is held by others; None waits indefinitely.
+    ttl: seconds for which the lock remains held after this machine fails.
+    patience: seconds to wait for an unresponsive sidecar.
+    server, api_key: override the environment variables.
+    Other parameters are passed to the HTTP API, such as limit=2 or owner="web-1".
 
-    `with` raises Held or Unavailable if it does not get the lock, ValueError for a wrong
-    parameter, and PermissionError for a wrong API key.
+    `with` raises Held or Unavailable if the lock is not acquired, ValueError for an invalid parameter, and
+    PermissionError for an invalid API key.
     """
 
     kind = "lock"
@@ -135,7 +135,7 @@ class lock:
 
     @property
     def api_key(self):
-        """The key for the next connection. Its file may be replaced at any time."""
+        """The key for the next connection. The key file is reread because it may be rotated."""
         path = os.environ.get("SIDELOCK_API_KEY_FILE")
         if self._api_key or not path:
             return self._api_key
@@ -154,11 +154,11 @@ class lock:
     @_Exit
     def __exit__(self, kind, error, trace):
         grant = _blocks.get(_block(self))
-        if not grant or grant._of is not self:  # a generator may end in another thread
+        if not grant or grant._of is not self:  # a generator may finish in another thread
             here = [one for one in list(_blocks.values())
                     if one._of is self and one._block[0] == os.getpid()]
             grant = here[0] if len(here) == 1 else None
-        if grant:  # a forked child has none: the lock is its parent's
+        if grant:  # None in a forked child, whose parent owns the lock
             grant._end(error)
 
     def __call__(self, function):
@@ -175,18 +175,18 @@ class lock:
 
 
 class election(lock):
-    """Like lock. The block begins when this process leads.
+    """Like lock, but the block starts when this process becomes the leader.
 
-    Others see the parameter value, such as the address of the leader.
+    The value parameter, such as the leader's address, is visible to other clients.
     """
 
     kind = "election"
 
 
 def on_leading(name, work, **options):
-    """Calls work(grant) when this process leads, and again after each loss.
+    """Calls work(grant) when this process becomes the leader, and campaigns again after a loss.
 
-    It returns what work returns. The options are those of election.
+    It returns the result of work, and takes the same options as election.
     """
     latest = None
     while True:
@@ -194,13 +194,13 @@ def on_leading(name, work, **options):
             with election(name, **options) as grant:
                 return work(grant)
         except (Lost, Unavailable) as error:
-            if str(error) != latest:  # an outage is logged once
+            if str(error) != latest:  # log once per outage
                 latest = str(error)
                 _log.warning("%s; trying again", error)
             time.sleep(1)
 
 
-_blocks = {}  # the grants of all blocks that run, by _block
+_blocks = {}  # the grants of all running blocks, keyed by _block
 
 
 def _block(of):
@@ -208,10 +208,10 @@ def _block(of):
 
 
 class Grant:
-    """The lock of one block, for one thread of one process.
+    """The lock held by one block in one thread of one process.
 
-    _begin and _end run in the thread of the block, and _keep in another one. So an exception of a
-    signal handler, such as TimeoutError, is never taken for one of the connection.
+    _begin and _end run in the block's thread, and _keep runs in a background thread. A signal handler's
+    exception, such as TimeoutError, is therefore never mistaken for a connection error.
     """
 
     def __init__(self, of):
@@ -220,35 +220,35 @@ class Grant:
         self._lease = _lease()
         self._ttl = 15.0
         self._until = 0.0  # the safe deadline
-        self._lost = None  # why the lock is lost
-        self._version = 0  # of what is saved, as last known; 0: nothing
+        self._lost = None  # why the lock was lost
+        self._version = 0  # last known version of the saved value; 0 if none
         self._save_in_doubt = False  # an attempt of the latest save may have taken effect
-        self._released = 0  # status of the answer to the release; 0: none yet
-        self._begun = threading.Event()  # the lock is certain, or _failure says why it is not
+        self._released = 0  # status of the release response; 0 if none yet
+        self._begun = threading.Event()  # set once the lock is guaranteed or _failure is set
         self._failure = None
-        self._result = {"unused": True}  # what the release says about the work
+        self._result = {"unused": True}  # work outcome, sent with the release
         self._ending = False  # _end was called
-        self._over = threading.Event()  # the block has ended
+        self._over = threading.Event()  # the block has exited
         self._exit = _Exit.latest.__dict__.pop("method", None)
         method = self._exit and self._exit()
-        if not method or method.__self__ is not of:  # `with` has not called this
+        if not method or method.__self__ is not of:  # not called by a `with` statement
             self._exit = None
 
-        self._addresses = None  # of the server
-        self._pipe = None  # the connection; None: there is none
+        self._addresses = None  # the server's resolved addresses
+        self._pipe = None  # None while disconnected
         self._queued = False
         self._wait_until = None if of.wait is None else _now() + of.wait
-        self._served = _now()  # when a sidecar last did something for this grant
-        self._held = False  # the lock has been certain
+        self._served = _now()  # when a sidecar last served this grant
+        self._held = False  # the lock has been acquired
         self._looked = self._catching_up = 0.0  # see _judge
 
         main = threading.current_thread() is threading.main_thread()
         self._signal = main and _catch_signal()
         self._guard = threading.Lock()
-        self._works = False  # the block may be interrupted; guarded
+        self._works = False  # the block may be interrupted; protected by _guard
 
     def check(self):
-        """Raises Lost unless the lock is certain, in this process. It takes a microsecond."""
+        """Raises Lost unless this process is guaranteed to hold the lock. Takes a microsecond."""
         limit = None
         while self._block[0] == os.getpid() and self._works and not self._lost:
             if self._certain():
@@ -256,26 +256,26 @@ class Grant:
             limit = limit or _now() + PAUSE + CATCH_UP
             if _now() > limit:
                 break
-            time.sleep(0.001)  # after a pause of this process, the sidecar is being asked
+            time.sleep(0.001)  # after a process pause, wait for the sidecar to confirm the lock
         raise self._loss()
 
     def load(self):
-        """Returns the bytes that a holder of this name has saved; None if there are none."""
+        """Returns the bytes saved by a holder of this resource, or None."""
         status, data = self._ask("GET", "?raw=true")
         return data if status == 200 else None
 
     def save(self, data):
-        """Saves up to 32 KiB, bytes or text, for the next holder of this name. None deletes them.
+        """Saves up to 32 KiB of bytes or text for the next holder. None deletes the value.
 
-        If the lock is lost, it raises Lost. Nothing is written after the loss, but an attempt whose
-        response was lost may have succeeded before it. The message of any exception says so.
+        Raises Lost if the lock is lost. Nothing is written after the loss, but an attempt whose response was
+        lost may have succeeded before it, in which case the exception mentions that.
         """
         data = data.encode() if isinstance(data, str) else data
         if not isinstance(data, (bytes, bytearray, memoryview, type(None))):
             raise TypeError(f"{self._of} can save text or bytes, not {data!r}")
         body = None if data is None else {"value_base64": base64.b64encode(data).decode()}
         status, self._save_in_doubt = 0, False
-        while status != 200:  # the version that it replaces keeps a late copy from undoing the next
+        while status != 200:  # the version stops a delayed duplicate from undoing a later save
             query = f"?token={self.token}&version={self._version}"
             status, answer = self._ask("PUT" if body else "DELETE", query, body)
             self._version = json.loads(answer).get("version", 0)
@@ -285,7 +285,7 @@ class Grant:
         return "; an earlier attempt may have saved the value" if self._save_in_doubt else ""
 
     def _ask(self, method, query, body=None):
-        """Makes a call for what is saved. It returns an answer of 200, no_value or value_changed."""
+        """Sends a value request, retrying until the response is 200, no_value or value_changed."""
         path = f"{_prefix(self._of.server)}/v1/values/{self.name}{query}"
         while True:
             self.check()
@@ -319,10 +319,10 @@ class Grant:
         why = self._lost or ("no sidecar confirms it" if self._works else "its block has ended")
         return Lost(f"{self._of} is lost (token {self.token}): {why}{self._caveat()}")
 
-    # The life of the block.
+    # Block lifecycle.
 
     def _begin(self):
-        """Returns when the lock is certain."""
+        """Blocks until the lock is guaranteed."""
         other = _blocks.get(self._block)
         if other and not other._lost and not other._is_left():
             text = f"{self._of}: this thread has it already"
@@ -332,7 +332,7 @@ class Grant:
         keeper = threading.Thread(target=self._keep, name=f"sidelock {self.name}", daemon=True)
         try:
             keeper.start()
-            while not self._begun.wait(LOOK):  # an outer block can be interrupted between the waits
+            while not self._begun.wait(LOOK):  # short waits let an outer block be interrupted
                 pass
             if self._failure:
                 raise self._failure
@@ -340,14 +340,14 @@ class Grant:
             self._result = {}
             self._works = True
             return self
-        except BaseException:  # also Ctrl-C
+        except BaseException:  # including Ctrl-C
             self._over.set()
-            self._failure = None  # it refers to this frame, and so to what the caller has
+            self._failure = None  # it references this frame, and thus the caller's objects
             _blocks.pop(self._block, None)
             raise
 
     def _acquire(self):
-        """Waits until the lock is certain, and then lets the block begin."""
+        """Waits until the lock is guaranteed, and then lets the block start."""
         try:
             while not self._certain() and not self._over.is_set():
                 self._step()
@@ -361,24 +361,24 @@ class Grant:
         self._begun.set()
 
     def _keep(self):
-        """Keeps the lock until the block ends, and interrupts the block if the lock is lost."""
+        """Maintains the lock until the block exits, and interrupts the block on a loss."""
         self._acquire()
         while not self._is_over() and not self._lost:
             self._step()
             self._judge()
-        late = _now() + self._ttl  # so long the lock stays taken for a block that ends late
+        late = _now() + self._ttl  # how long to reserve the lock for a block that exits late
         while not self._is_over() and (self._works or _now() < late):
             self._interrupt()
             self._over.wait(0.05)
-        if self.token and self._result and not self._released:  # a hang-up would lose the round
+        if self.token and self._result and not self._released:  # a disconnect would lose the round
             self._release()
         self._hang_up()
-        while not self._released and _now() < self._until:  # others would wait for the TTL
+        while not self._released and _now() < self._until:  # or waiters would wait for the TTL
             time.sleep(LOOK)
             self._release()
 
     def _is_left(self):
-        """Whether `with` is over, or calls __exit__."""
+        """Reports whether the `with` statement has finished or is calling __exit__."""
         return self._exit is not None and self._exit() is None
 
     def _is_over(self):
@@ -391,7 +391,7 @@ class Grant:
         return self._over.is_set()
 
     def _end(self, error):
-        """Releases the lock after the block, and raises Lost if it was lost before."""
+        """Releases the lock after the block, and raises Lost if it was already lost."""
         self._ending = True
         self._stop_interrupts()
         lost, certain = self._lost, self._certain()
@@ -411,7 +411,7 @@ class Grant:
                 raise self._loss() from error
 
     def _tell(self):
-        """Waits until the group knows that the round is done. Otherwise, others would repeat it."""
+        """Blocks until the cluster has recorded the round as done, so that it is not repeated."""
         _log.warning("%s: the round is done, but no sidecar answers; waiting to say so", self._of)
         limit, turn = _now() + 3600, 0
         while not self._released and _now() < limit:
@@ -419,21 +419,21 @@ class Grant:
             turn += 1
             with contextlib.suppress(OSError):
                 found = _find(self._of.server)
-                self._addresses = [found[turn % len(found)], *found]  # a sidecar may hang
+                self._addresses = [found[turn % len(found)], *found]  # a sidecar may be hung
             self._release()
 
     def _certain(self):
         return _now() < self._end_by()
 
     def _end_by(self):
-        """When the block must end: some time before the safe deadline."""
+        """Returns when the block must stop, which is shortly before the safe deadline."""
         return self._until - max(0.05, self._ttl / 20)
 
     def _judge(self):
-        """Gives the lock up when its time is over.
+        """Marks the lock as lost once its deadline passes.
 
-        If this process was paused, the sidecar may have renewed the lock, and gets a moment to
-        say so.
+        After a process pause, the sidecar may have renewed the lock, so it gets a short grace period to
+        confirm that.
         """
         now, end_by = _now(), self._end_by()
         if now - self._looked > PAUSE:
@@ -453,7 +453,7 @@ class Grant:
                 _raise_in(self._block[1], Interrupted)
 
     def _stop_interrupts(self):
-        """Returns when the block will not be interrupted any more."""
+        """Returns once the block can no longer be interrupted."""
         while True:
             try:
                 with self._guard:
@@ -461,16 +461,16 @@ class Grant:
                 if self._lost:
                     _raise_in(self._block[1], None)
                 return
-            except Interrupted:  # it was on its way
+            except Interrupted:  # an interrupt was already pending
                 pass
 
-    # The conversation with the sidecar.
+    # Sidecar protocol.
 
     def _step(self):
-        """Listens to the sidecar for a moment."""
+        """Waits briefly for messages from the sidecar and handles them."""
         try:
             lines = self._listen()
-        except (OSError, ValueError) as error:  # ValueError: what answers is no sidecar
+        except (OSError, ValueError) as error:  # ValueError: the server is not a sidecar
             self._retry(error)
             return
         for line in lines:
@@ -495,7 +495,7 @@ class Grant:
         return pipe.read(min(LOOK, self._ttl / 12, max(0.02, left)))
 
     def _connect(self):
-        if not self._held:  # later, a slow name server must not delay the end of the block
+        if not self._held:  # once the lock is held, slow DNS must not delay stopping the block
             self._addresses = _find(self._of.server)
         self._pipe, self._queued = self._new_pipe(LOOK if self._held else 1), False
         if self.token:
@@ -516,7 +516,7 @@ class Grant:
 
     def _take(self, line):
         status, event = line.get("status", 0), line.get("event")
-        if "holds" in line:  # the answer to ask: the time counts from the question
+        if "holds" in line:  # keepalive response; validity counts from when it was sent
             self._pipe.asking = False
             for held in line["holds"]:
                 self._until = max(self._until, self._pipe.asked + held["valid_for_ms"] / 1000)
@@ -524,7 +524,7 @@ class Grant:
                 self._served = _now()
         elif event == "lost":
             self._lost = line.get("why") or line["reason"]
-        elif event:  # queued; for jeopardy, the deadline decides
+        elif event:  # queued; jeopardy is left to the deadline check
             self._queued, self._served = True, _now()
             _outages.pop(self._of.server, None)
         elif status < 300 and self.token in (None, line["token"]):
@@ -532,18 +532,18 @@ class Grant:
             self._pipe.ask()
             _outages.pop(self._of.server, None)
         elif status < 300 or self.token and status in (409, 410, 423):
-            self._lost = line.get("reason") or "expired"  # the group has forgotten the lease
+            self._lost = line.get("reason") or "expired"  # the cluster no longer knows the lease
         else:
             self._take_refusal(status, line)
 
     def _take_refusal(self, status, line):
         text = f"{self._of}: {line.get('detail') or line.get('title')}"
-        if status in (409, 423):  # 409: the round is over
+        if status in (409, 423):  # 409: the round has already finished
             holders = ", ".join(h["owner"] for h in line.get("holders") or [])
             error = Held(f"{self._of} is held by {holders}" if holders else text)
             error.code = line["code"]
             raise error
-        if status == 410:  # the place in the queue is lost
+        if status == 410:  # the queue position was lost
             self._start_again()
         elif self.token or status >= 500 or line.get("retryable"):
             self._retry(text)
@@ -564,13 +564,13 @@ class Grant:
         time.sleep(0.02 if self._held else LOOK)
 
     def _hang_up(self):
-        """Ends the connection. A sidecar that notices it releases the lock."""
+        """Closes the connection. The sidecar releases the lock when it detects the disconnect."""
         if self._pipe:
             self._pipe.close()
             self._pipe = None
 
     def _release(self):
-        """Sets _released if a sidecar answers within two seconds."""
+        """Sends a release request, and sets _released if a sidecar responds within two seconds."""
         pipe, limit = None, _now() + 2
         try:
             pipe = self._new_pipe(1)
@@ -587,16 +587,16 @@ class Grant:
 
 
 def _lease():
-    """A random ID. One of its own for each grant makes every call safe to repeat."""
+    """Returns a random lease ID. A unique ID per grant makes every request idempotent."""
     return uuid.uuid4().hex
 
 
 def _text(seconds):
-    """A time as the API has it."""
+    """Formats a duration for the API."""
     return seconds if isinstance(seconds, str) else f"{round(1000 * seconds)}ms"
 
 
-# The clock runs while the machine sleeps, and nobody sets it. time.monotonic stops on Linux.
+# A monotonic clock that includes suspended time, which time.monotonic omits on Linux.
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 
@@ -604,13 +604,13 @@ def _now():
     return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
 
-_outages = {}  # of servers: when it began, and when it was last noticed
+_outages = {}  # per server: when the outage started and was last observed
 
 
 def _outage(server, since):
-    """Returns for how long a server has not served this process.
+    """Returns how long a server has been unavailable to this process.
 
-    During a long outage each call fails at once. Otherwise all threads of a site would wait.
+    During a long outage, calls fail fast so that they do not block all of the application's threads.
     """
     began, noticed = _outages.get(server, (since, since))
     began = min(began, since) if _now() - noticed < 30 else since
@@ -618,24 +618,24 @@ def _outage(server, since):
     return _now() - began
 
 
-# The interruption of a block.
+# Interrupting a block.
 
 def _is_ending(frame):
-    """Whether a thread is in the code that ends a block."""
+    """Reports whether a thread is inside lock.__exit__."""
     while frame and frame.f_code is not lock.__exit__.__code__:
         frame = frame.f_back
     return bool(frame)
 
 
 def _raise_in(thread, error):
-    """Raises an exception in another thread, at its next instruction. None takes that back."""
+    """Raises an exception in another thread at its next instruction. None cancels a pending one."""
     if hasattr(ctypes, "pythonapi"):
         error = error and ctypes.py_object(error)
         ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), error)
 
 
 def _on_signal(number, frame):
-    """Interrupts the main thread, also in a call that blocks."""
+    """Interrupts the main thread, even during a blocking call."""
     for grant in list(_blocks.values()):
         here = grant._block[:2] == (os.getpid(), threading.get_ident())
         if here and grant._signal and grant._lost and grant._works and not _is_ending(frame):
@@ -644,20 +644,23 @@ def _on_signal(number, frame):
 
 
 def _catch_signal():
-    """Whether _on_signal is in use. SIGURG is harmless: programs ignore it by default."""
+    """Installs _on_signal if SIGURG is unused, and reports whether it is the handler.
+
+    SIGURG is harmless because programs ignore it by default.
+    """
     try:
         if signal.getsignal(signal.SIGURG) == signal.SIG_DFL:
             signal.signal(signal.SIGURG, _on_signal)
         return signal.getsignal(signal.SIGURG) is _on_signal
-    except (AttributeError, ValueError):  # Windows; an interpreter without signals
+    except (AttributeError, ValueError):  # Windows, or an interpreter without signals
         return False
 
 
-# Connections. A forked child closes those of its parent. Otherwise they would keep the locks of a
-# parent that has died.
+# Connections. A forked child closes the sockets that it inherits. Otherwise they would keep the parent's
+# locks alive after the parent died.
 
 _sockets = weakref.WeakSet()
-_forking = threading.RLock()  # held during a fork, and while there is a socket that _sockets lacks
+_forking = threading.RLock()  # held during a fork, and until a new socket is added to _sockets
 
 
 def _after_fork():
@@ -677,7 +680,7 @@ def _tls():
 
 
 def _prefix(url):
-    """Returns what the path of each call begins with."""
+    """Returns the path prefix for all requests."""
     return "" if url.scheme == "unix" else url.path.rstrip("/")
 
 
@@ -711,7 +714,7 @@ def _dial(url, addresses, within):
 
 
 def _call(of, method, path, body):
-    """Makes one plain call. It returns the status and the body of the answer."""
+    """Sends a single request outside the pipeline, and returns the response's status and body."""
     connection = http.client.HTTPConnection(of.server.netloc)
     connection.sock = _dial(of.server, _find(of.server), 2)
     headers = {"Content-Type": "application/json", "Connection": "close"}
@@ -726,10 +729,10 @@ def _call(of, method, path, body):
 
 
 class _Pipe:
-    """A connection for calls and answers, each a line of JSON: POST /v1/pipeline."""
+    """A POST /v1/pipeline connection. Requests and responses are newline-delimited JSON."""
 
     def __init__(self, url, addresses, api_key, within):
-        self.asked, self.asking = _now(), False  # the last question, and whether it is open
+        self.asked, self.asking = _now(), False  # last keepalive's send time; whether it is in flight
         self.status, self.raw, self.text, self.calls = 0, b"", b"", 0
         key = f"Authorization: Bearer {api_key}\r\n" if api_key else ""
         self.head = (f"POST {_prefix(url)}/v1/pipeline HTTP/1.1\r\nHost: {url.netloc}\r\n"
@@ -745,13 +748,13 @@ class _Pipe:
         self.head = b""
 
     def ask(self):
-        """Asks for how long the lock is certain, unless that is open already."""
+        """Sends a keepalive to learn the lock's validity, unless one is already in flight."""
         if not self.asking:
             self.asked, self.asking = _now(), True
             self.send({"do": "alive"})
 
     def read(self, within):
-        """Returns the lines that come within some seconds."""
+        """Returns the lines received within the given number of seconds."""
         self.socket.settimeout(within)
         try:
             data = self.socket.recv(65536)
@@ -762,18 +765,18 @@ class _Pipe:
             head, found, rest = self.raw.partition(b"\r\n\r\n")
             if found:
                 self.status, self.raw = int(head[9:12]), rest
-        if self.status > 200:  # one refusal of all calls
+        if self.status > 200:  # the whole pipeline was rejected
             try:
                 return [{**json.loads(self.raw), "status": self.status}]
             except (ValueError, TypeError):
                 if data:
-                    return []  # the rest is on its way
+                    return []  # the body is still incomplete
         if not data:
             raise ConnectionError("it has ended the connection")
         return self.lines() if self.status else []
 
     def lines(self):
-        """Returns the whole lines that have come, without the frames of HTTP."""
+        """Returns the complete lines received so far, with the HTTP chunk framing removed."""
         while True:
             size, found, rest = self.raw.partition(b"\r\n")
             end = int(size, 16) if found else 0

@@ -1,6 +1,6 @@
-"""What only Python has: forked workers, signals, exceptions in other threads.
+"""Python-specific tests: forked workers, signals, and exceptions in other threads.
 
-The conformance test, sdk/README.md, has the faults of a sidecar.
+The conformance test (sdk/README.md) covers sidecar failures.
 Run: SIDELOCK_SERVER=URL python3 test_sidelock.py
 """
 import asyncio
@@ -34,13 +34,13 @@ def state(name):
 
 
 def take_away(grant):
-    """Ends the lease, as if it had expired."""
+    """Releases the lease externally, as if it had expired."""
     data = f"lease={grant._lease}".encode()
     urllib.request.urlopen(urllib.request.Request(url(grant.name), data, method="DELETE")).close()
 
 
 def spin(seconds):
-    """Runs instructions, so that an exception from elsewhere is raised here."""
+    """Busy-loops so that an asynchronous exception is raised here."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         pass
@@ -152,7 +152,7 @@ class Python(unittest.TestCase):
     def test_busy_interpreter_keeps_its_lock(self):
         interval = sys.getswitchinterval()
         with lock(self.name, ttl=2) as grant:
-            sys.setswitchinterval(100)  # no other thread gets a turn
+            sys.setswitchinterval(100)  # prevent other threads from running
             try:
                 spin(5)
             finally:
@@ -270,7 +270,7 @@ class Python(unittest.TestCase):
         lease, pipe_ask = uuid.uuid4().hex, sidelock._Pipe.ask
 
         def ask(pipe):
-            """Lets the answer and the loss come together."""
+            """Makes the keepalive response and the loss arrive together."""
             pipe_ask(pipe)
             if state(self.name)["holders"][0]["owner"] == "me":
                 take_away(types.SimpleNamespace(name=self.name, _lease=lease))
@@ -302,7 +302,7 @@ class Python(unittest.TestCase):
 
     def test_end_of_a_round_finds_another_sidecar(self):
         found = sidelock._find(lock(self.name).server)
-        with socket.create_server(("127.0.0.1", 0)) as silent:  # the kernel accepts for it
+        with socket.create_server(("127.0.0.1", 0)) as silent:  # accepts but never responds
             with mock.patch.object(sidelock, "_find", return_value=found), \
                     self.assertLogs("sidelock", "WARNING"):
                 with lock(self.name, round="2026-12-22") as grant:

@@ -9,7 +9,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
 import sidelock.Sidelock;
 
-/** The program of the conformance test in Java. sdk/README.md says what it reads and prints. */
+/** The Java conformance test driver. sdk/README.md describes its input and output. */
 class Program {
     static final Map<String, BlockingQueue<String>> orders = new ConcurrentHashMap<>();
 

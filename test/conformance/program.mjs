@@ -1,4 +1,4 @@
-// The program of the conformance test in JavaScript. sdk/README.md says what it reads and prints.
+// The JavaScript conformance test driver. sdk/README.md describes its input and output.
 // Run: SIDELOCK_SERVER=URL node program.mjs
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";

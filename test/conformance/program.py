@@ -1,4 +1,4 @@
-"""The program of the conformance test in Python. sdk/README.md says what it reads and prints.
+"""The Python conformance test driver. sdk/README.md describes its input and output.
 
 Run: SIDELOCK_SERVER=URL python3 program.py
 """
@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import sidelock  # noqa: E402
 
 locks, orders = {}, {}
-saving = set()  # works that are inside save
+saving = set()  # names whose work is currently in save()
 
 
 class Failure(Exception):
@@ -20,7 +20,7 @@ class Failure(Exception):
 
 
 def say(*words):
-    os.write(1, (" ".join(map(str, words)) + "\n").encode())  # a whole line, beside other threads
+    os.write(1, (" ".join(map(str, words)) + "\n").encode())  # one write, so lines do not interleave
 
 
 def work(name, grant):
@@ -74,7 +74,7 @@ def run(name, of):
     except Failure:
         outcome = "failed"
     if os.getpid() != parent:
-        time.sleep(600)  # the child lives on
+        time.sleep(600)  # keep the child alive
     say(name, outcome)
 
 

@@ -1,5 +1,5 @@
-# The same as ../deployment, with an autoscaler that decides the number of pods. If the Deployment runs already, first hand that
-# field over: see docs/kubernetes.md.
+# Like ../deployment, but an autoscaler controls the replica count. If the Deployment already exists, transfer ownership
+# of the replicas field first; see docs/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# The objects that each group needs once.
+# Objects that are needed once per sidelock cluster.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -6,7 +6,7 @@ resources:
 - pdb.yaml
 - networkpolicy.yaml
 
-# The secret that sidecars need to join the group. Create the file once, in this folder, and do not commit it:
+# The secret that sidecars need to join the cluster. Create the file once in this directory, and do not commit it:
 #
 #   (umask 077; openssl rand -base64 32 > peer.secret)
 secretGenerator:
@@ -14,6 +14,6 @@ secretGenerator:
   files:
   - peer.secret
   options:
-    # Sidecars read the file again when it changes (docs/security.md). A hash in the name would restart them instead, while
-    # some do not know the new secret yet.
+    # Sidecars reload the file when it changes (docs/security.md). A hash suffix would trigger a rolling restart
+    # instead, during which some sidecars would not have the new secret yet.
     disableNameSuffixHash: true

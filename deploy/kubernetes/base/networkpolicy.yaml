@@ -1,5 +1,6 @@
-# Only sidecars of the group may reach port 5626, and only Prometheus port 5627. All other ports are closed: add a rule for the
-# ports of your application. The API (5625) is on the pod's loopback. The kubelet's probes are always allowed.
+# Only this cluster's sidecars may reach port 5626, and only Prometheus may reach port 5627. All other ports are
+# blocked, so add a rule for your application's ports. The API (5625) listens on the pod's loopback interface. Kubelet
+# probes are always allowed.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

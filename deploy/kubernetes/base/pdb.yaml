@@ -1,4 +1,4 @@
-# A group of three survives the loss of one voter. If several nodes are drained, pods are evicted one at a time.
+# A three-voter cluster tolerates the loss of one voter, so node drains must evict pods one at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

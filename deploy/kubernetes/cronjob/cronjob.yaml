@@ -4,15 +4,15 @@ metadata:
   name: nightly
 spec:
   schedule: "30 2 * * *"
-  # Kubernetes sometimes starts a job twice. The lock ensures that only one of them works.
+  # Kubernetes sometimes starts a job twice. The lock ensures that only one of them does the work.
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 600
   jobTemplate:
     spec:
       backoffLimit: 2
-      activeDeadlineSeconds: 7200 # also limits the wait for a sidecar that finds no group
-      # An evicted pod does not count as a failure of the job.
-      # Exit code 75: another job holds the lock and does the work, so do not retry.
+      activeDeadlineSeconds: 7200 # also bounds the wait if the sidecar cannot find a cluster
+      # An evicted pod does not count as a job failure. Exit code 75 means that another job holds the lock and is doing
+      # the work, so it is not retried.
       podFailurePolicy:
         rules:
         - action: Ignore

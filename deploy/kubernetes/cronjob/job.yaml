@@ -1,4 +1,4 @@
-# The job, and the settings of its sidecar.
+# The job and its sidecar's settings.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -19,13 +19,13 @@ spec:
           - name: sidelock
             env:
             - {name: SIDELOCK_MEMBER, value: never}
-            - {name: SIDELOCK_EPHEMERAL, value: "true"} # leave the group at the end; otherwise it is shown as missing for 15 minutes
+            - {name: SIDELOCK_EPHEMERAL, value: "true"} # leave the cluster on exit instead of showing as missing for 15 minutes
           containers:
           - name: nightly
             # Your job's image. It must contain sidelock: `COPY --from=sidelock:1.0.0 /sidelock /usr/local/bin/`
             image: nightly:1.0.0
-            # If the lock is lost, the job is stopped before another one can get it. A replacement pod waits until the old pod has
-            # released the lock, or its lease has expired.
+            # If the lock is lost, the job is stopped before another job can acquire it. A replacement pod waits until
+            # the old pod releases the lock or its lease expires.
             command: [sidelock, run, --lock, nightly, --wait, 5m, --]
             args: [sh, -c, 'echo "token $FENCING_TOKEN"']
             securityContext:

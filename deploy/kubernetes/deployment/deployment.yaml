@@ -4,13 +4,13 @@ metadata:
   name: web
 spec:
   replicas: 3
-  # Start a new pod before an old one stops, so that it can take over the old one's vote.
+  # Start a new pod before stopping an old one, so that the new pod can replace the old one as a voter.
   strategy:
     type: RollingUpdate
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0
-  minReadySeconds: 10 # by then the new pod is a spare, and can replace a voter
+  minReadySeconds: 10 # by then the new pod is a non-voter that can be promoted
   selector:
     matchLabels:
       app.kubernetes.io/name: web

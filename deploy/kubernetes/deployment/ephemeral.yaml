@@ -1,4 +1,4 @@
-# The data is lost with the pod. So the sidecar leaves the group when it stops, and is removed soon after a crash.
+# The data is deleted with the pod, so the sidecar leaves the cluster on shutdown and is removed soon after a crash.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

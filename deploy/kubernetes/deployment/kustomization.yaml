@@ -1,4 +1,5 @@
-# For most applications: they need no volumes. If all pods stop at once, all locks end with them. To keep them, use ../statefulset.
+# Suits most applications and needs no volumes. If all pods stop at the same time, all locks are lost. Use
+# ../statefulset to preserve them.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -9,7 +10,7 @@ components:
 - ../application
 # - ../monitoring # needs the Prometheus operator
 patches:
-- target: {kind: PodTemplate} # copied already; otherwise this folder could not stand beside another one in an overlay
+- target: {kind: PodTemplate} # already copied; keeping it would conflict with other directories in an overlay
   patch: '{$patch: delete, apiVersion: v1, kind: PodTemplate, metadata: {name: sidelock}}'
 - target: {kind: Deployment}
   path: ephemeral.yaml

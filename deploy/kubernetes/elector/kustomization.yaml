@@ -1,4 +1,5 @@
-# An application that asks the retired leader-elector image who leads. Its pods get a sidecar, and that container another image.
+# For applications that query the retired leader-elector image for the current leader. It adds a sidecar to their pods
+# and replaces the image of the leader-elector container.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# The leader-elector container as manifests have it, with another image and its command. It asks the sidecar of its pod.
+# A typical leader-elector container with its image and command replaced. It queries the sidecar in its pod.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

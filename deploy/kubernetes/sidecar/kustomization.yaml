@@ -1,5 +1,5 @@
-# Adds the sidecar to every workload of the kustomization that lists this component. Existing containers and volumes stay. The
-# patches of that kustomization are applied later, so they can change the sidecar.
+# Adds the sidecar to every workload in the kustomization that includes this component. Existing containers and volumes
+# are preserved. That kustomization's own patches are applied afterward, so they can modify the sidecar.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -9,7 +9,7 @@ configurations:
 images:
 - name: sidelock
   newTag: 1.0.0 # set newName too, if you use your own registry
-replacements: # each one copies a part of podtemplate.yaml into the three kinds of workload
+replacements: # each copies part of podtemplate.yaml into the three workload kinds
 - source: {kind: PodTemplate, name: sidelock, fieldPath: 'template.spec.initContainers.[name=sidelock]'}
   targets:
   - {select: {kind: StatefulSet}, fieldPaths: ['spec.template.spec.initContainers.[name=sidelock]'], options: {create: true}}

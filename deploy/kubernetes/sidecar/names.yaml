@@ -1,4 +1,5 @@
-# An overlay with namePrefix or nameSuffix renames the service. With this file it also changes the variable SERVICE of the sidecars.
+# An overlay with namePrefix or nameSuffix renames the Service. This file makes it update the sidecar's SERVICE variable
+# too.
 nameReference:
 - kind: Service
   fieldSpecs:

@@ -5,18 +5,21 @@ metadata:
 spec:
   template:
     metadata:
-      # The proxy of a service mesh starts after the sidecar, which would reach nobody until then. Sidecars have TLS of their own.
+      # Bypass the service mesh: its proxy starts after the sidecar, which could not reach its peers until then. Peer
+      # traffic already uses TLS.
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "5626,5627"
         traffic.sidecar.istio.io/excludeOutboundPorts: "5626"
         config.linkerd.io/skip-inbound-ports: "5626,5627"
         config.linkerd.io/skip-outbound-ports: "5626"
     spec:
-      # 30 s for the application, and 27 s for the sidecar: 5 s to drain, 15 s to leave with --ephemeral, 7 s to close.
+      # 30 s for the application plus 27 s for the sidecar: 5 s to drain, 15 s to leave with --ephemeral, 7 s to shut
+      # down.
       terminationGracePeriodSeconds: 60
-      # Otherwise a service named sidelock-… would create variables that begin with SIDELOCK_.
+      # Otherwise a Service named sidelock-… would inject environment variables with the SIDELOCK_ prefix.
       enableServiceLinks: false
-      # The sidecar needs an fsGroup to write its data and to read the secret. Any group works. Your containers keep their user.
+      # The sidecar needs an fsGroup to write its data and read the secret. Any GID works, and your containers keep
+      # their user.
       securityContext:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch

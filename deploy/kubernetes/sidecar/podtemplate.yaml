@@ -17,11 +17,11 @@ template:
       env:
       - name: SIDELOCK_NODE
         valueFrom: {fieldRef: {fieldPath: metadata.name}}
-      # The zone of the node. Before Kubernetes 1.35, pods do not have this label. Without it, every sidecar counts as a zone of
-      # its own.
+      # The Kubernetes node's zone. Pods do not have this label before Kubernetes 1.35; without it, each sidecar is
+      # treated as a separate zone.
       - name: SIDELOCK_ZONE
         valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-      # A directory inside the volume, so that it can be moved away.
+      # Use a subdirectory of the volume, so that the data directory can be renamed.
       - name: SIDELOCK_DATA_DIR
         value: /var/lib/sidelock/node
       - name: SIDELOCK_PEER_ADDR
@@ -32,38 +32,39 @@ template:
         value: /etc/sidelock/peer/peer.secret
       - name: SIDELOCK_OPS_ADDR
         value: :5627
-      # The headless service. Its name is also that of the group: sidecars of another group are refused, even if they have the
-      # same secret. names.yaml keeps it right in an overlay with namePrefix.
+      # The headless Service. Its name is also the cluster name, so sidecars of another cluster are rejected even if
+      # they have the same secret. names.yaml updates it in overlays that use namePrefix.
       - name: SERVICE
         value: web-sidelock
       - name: SIDELOCK_CLUSTER_NAME
         value: $(SERVICE)
       - name: SIDELOCK_JOIN
         value: dns:$(SERVICE):5626
-      # More than half of the replicas of the first start. Do not change it when you scale.
+      # Must be more than half of the initial replica count. Do not change it when you scale.
       - name: SIDELOCK_CLUSTER_SIZE
         value: "3"
-      # Change it to existing after a recovery: see docs/kubernetes.md.
+      # Set this to "existing" after a recovery; see docs/kubernetes.md.
       - name: SIDELOCK_CLUSTER_STATE
         value: new
-      # Short, because the application has ended already. Locks that it did not release end with their TTL.
+      # This can be short because the application has already exited. Locks that it did not release expire after their
+      # TTL.
       - name: SIDELOCK_DRAIN_TIMEOUT
         value: 5s
       - name: SIDELOCK_LOG_FORMAT
         value: json
-      - name: GOMEMLIMIT # free memory before the limit below is reached
+      - name: GOMEMLIMIT # collect garbage before reaching the memory limit below
         value: 180MiB
       ports:
       - {name: peer, containerPort: 5626}
       - {name: ops, containerPort: 5627}
-      # The application starts as soon as the sidecar can grant locks. That can take long at the first start, so the kubelet
-      # waits for up to an hour.
+      # The application starts as soon as the sidecar can grant locks. The initial bootstrap can take a long time, so
+      # the kubelet waits for up to an hour.
       startupProbe:
         httpGet: {path: /readyz, port: ops}
         periodSeconds: 1
         failureThreshold: 3600
-      # A rolling update waits here for a voter that it has stopped, for up to a minute. The pod then stays ready, so that a
-      # lock outage does not stop the traffic.
+      # During a rolling update, this probe waits up to a minute for a voter that the update has stopped. After that the
+      # pod stays ready, so that a lock outage does not take the application out of service.
       readinessProbe:
         httpGet: {path: "/readyz?settled=1", port: ops}
         periodSeconds: 5
@@ -72,12 +73,12 @@ template:
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 6
-        terminationGracePeriodSeconds: 5 # a sidecar that hangs cannot use more
+        terminationGracePeriodSeconds: 5 # a hung sidecar gains nothing from more time
       resources:
         requests:
           cpu: 100m # an idle sidecar uses 20m, the Raft leader 50m
           memory: 64Mi
-        # Enough for the default limits of a group. Do not limit the CPU: a throttled sidecar misses heartbeats.
+        # Enough for the default cluster limits. Do not set a CPU limit: a throttled sidecar misses heartbeats.
         limits:
           memory: 256Mi
       securityContext:
@@ -99,8 +100,8 @@ template:
     - name: sidelock-data # a StatefulSet replaces it with its volume claim
       emptyDir:
         sizeLimit: 1Gi
-    # Prefer different zones and machines, but start the pod in any case. In a rollout of a Deployment, only the new pods count:
-    # otherwise two of them can end up on one machine, beside the places of old ones.
+    # Prefer different zones and machines, but always schedule the pod. During a Deployment rollout, count only the new
+    # pods; otherwise the old pods skew the spread and two new pods can land on the same machine.
     topologySpreadConstraints:
     - topologyKey: topology.kubernetes.io/zone
       maxSkew: 1

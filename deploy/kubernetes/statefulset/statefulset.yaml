@@ -5,10 +5,10 @@ metadata:
 spec:
   replicas: 3
   serviceName: web-sidelock
-  # Start all pods at once: the first one is ready only when the others run.
+  # Start all pods in parallel, because the first cannot become ready until the others are running.
   podManagementPolicy: Parallel
-  # In a rolling update, wait 10 s after each pod, so that the group can settle. Some releases of Kubernetes ignore this:
-  # see docs/kubernetes.md.
+  # During a rolling update, wait 10 s after each pod so that the cluster can stabilize. Some Kubernetes releases ignore
+  # this; see docs/kubernetes.md.
   minReadySeconds: 10
   updateStrategy:
     type: RollingUpdate
@@ -28,4 +28,4 @@ spec:
       accessModes: [ReadWriteOnce] # or ReadWriteOncePod, if your storage supports it
       resources:
         requests:
-          storage: 1Gi # use a disk that syncs fast: every write waits for it
+          storage: 1Gi # use a disk with fast fsync: every write waits for it

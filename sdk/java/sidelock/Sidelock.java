@@ -36,26 +36,27 @@ import javax.net.ssl.SSLSocketFactory;
 import javax.net.ssl.TrustManagerFactory;
 
 /**
- * A lock or a leadership through a sidelock sidecar. This is one file without dependencies, for
- * Java 17.
+ * A lock or election leadership held through a sidelock sidecar. This is a single file with no
+ * dependencies, for Java 17.
  *
  * <pre>{@code
- * try (var lock = Sidelock.lock("payments")) { // waits until nobody else has the lock
+ * try (var lock = Sidelock.lock("payments")) { // blocks until the lock is acquired
  *     charge(order, lock.token());
  * }
  * }</pre>
  *
- * The sidecar keeps the lock until close, also while this process is busy. If the lock is lost, the
- * thread that has taken it is interrupted before others can have it, and close throws Lost.
+ * The sidecar renews the lock until close is called, even while this process is busy. If the lock is
+ * lost, the thread that acquired it is interrupted before anyone else can acquire it, and close throws
+ * Lost.
  *
- * <p>Variables: SIDELOCK_SERVER is the address of the sidecar (http://localhost:5625; not unix://),
- * SIDELOCK_API_KEY the API key or SIDELOCK_API_KEY_FILE a file with it, and SIDELOCK_API_CA the file
- * with the CA of an https:// address.
+ * <p>Environment variables: SIDELOCK_SERVER is the sidecar's address (default http://localhost:5625;
+ * unix:// is not supported). SIDELOCK_API_KEY is the API key, or SIDELOCK_API_KEY_FILE names a file that
+ * contains it. SIDELOCK_API_CA names the CA file for an https:// address.
  */
 public final class Sidelock implements AutoCloseable {
-    /** Others have the lock, and it was not free in time. Or the round is over. */
+    /** The lock did not become available in time, or the round has already finished. */
     public static final class Held extends RuntimeException {
-        /** Of the HTTP API: "lock_held", "wait_timeout", "round_done" or "round_failed". */
+        /** The API error code: "lock_held", "wait_timeout", "round_done" or "round_failed". */
         public final String code;
 
         Held(String text, String code) {
@@ -64,78 +65,81 @@ public final class Sidelock implements AutoCloseable {
         }
     }
 
-    /** The lock was lost before close. The work may be half done. */
+    /** The lock was lost before close was called. The work may be incomplete. */
     public static final class Lost extends RuntimeException {
         Lost(String text) { super(text); }
     }
 
-    /** No sidecar answered, or there is no quorum. A grant that arrived unnoticed expires by itself. */
+    /** No sidecar responded, or there is no quorum. Any undelivered grant expires on its own. */
     public static final class Unavailable extends RuntimeException {
         Unavailable(String text) { super(text); }
     }
 
-    /** Waits for a lock, for as long as it takes. */
+    /** Acquires a lock, waiting indefinitely. */
     public static Sidelock lock(String name) throws InterruptedException {
         return lock(name, Map.of());
     }
 
     /**
-     * Takes a lock with parameters of the HTTP API, for example
-     * {@code Map.of("wait", Duration.ofSeconds(5))}. With {@code round}, the name of a run of a
-     * regular job, call {@link #done} at the end of the work.
+     * Acquires a lock with the given HTTP API parameters, for example
+     * {@code Map.of("wait", Duration.ofSeconds(5))}. If you pass {@code round}, which names one run of a
+     * periodic job, call {@link #done} when the work is complete.
      *
-     * @throws Held if others have the lock when wait is over
-     * @throws Unavailable if no sidecar serves this call for 5 seconds
-     * @throws IllegalArgumentException if a parameter or the API key is wrong
+     * @throws Held if the lock is still held when the wait times out
+     * @throws Unavailable if no sidecar serves the request for 5 seconds
+     * @throws IllegalArgumentException if a parameter or the API key is invalid
      */
     public static Sidelock lock(String name, Map<String, ?> parameters)
             throws InterruptedException {
         return new Sidelock("lock", name, parameters).begin();
     }
 
-    /** Waits until this process leads an election. Others see the parameter value, an address. */
+    /**
+     * Blocks until this process is the leader of an election. The value parameter, such as an address,
+     * is visible to other clients.
+     */
     public static Sidelock lead(String election, Map<String, ?> parameters)
             throws InterruptedException {
         return new Sidelock("election", election, parameters).begin();
     }
 
-    private static final double LOOK = 0.2; // seconds between two looks at the clock
-    private static final double PAUSE = 1; // seconds without a look: this process did not run
-    private static final double CATCH_UP = 0.5; // seconds for an answer after that
-    private static final double PATIENCE = 5; // seconds to wait for a sidecar that does not answer
+    private static final double LOOK = 0.2; // seconds between deadline checks
+    private static final double PAUSE = 1; // a longer gap in seconds means a process pause
+    private static final double CATCH_UP = 0.5; // seconds to wait for a response after a pause
+    private static final double PATIENCE = 5; // seconds to wait for an unresponsive sidecar
 
-    /** Of servers that do not serve this process: when that began, and when it was last noticed. */
+    /** For each unavailable server, when its outage started and when it was last observed. */
     private static final Map<URI, double[]> outages = new ConcurrentHashMap<>();
 
     private final URI server;
     private final String name;
     private final String what;
-    private final String which; // its part of each call
+    private final String which; // identifies the resource in each request
     private final Map<String, ?> parameters;
     private final Thread worker = Thread.currentThread();
     private final double waitUntil;
 
-    private volatile String lease = UUID.randomUUID().toString(); // makes every call safe to repeat
+    private volatile String lease = UUID.randomUUID().toString(); // makes requests idempotent
     private volatile long token;
-    private volatile long version; // of what is saved, as last known; 0: nothing
+    private volatile long version; // last known version of the saved value; 0 if none
     private volatile double ttl = 15;
     private volatile double until; // the safe deadline
-    private volatile String lost; // why the lock is lost
-    private volatile int released; // status of the answer to the release; 0: none yet
+    private volatile String lost; // why the lock was lost
+    private volatile int released; // status of the release response; 0 if none yet
     private volatile boolean over; // close was called
-    private volatile int exit = 1; // how the round has ended
-    private volatile String result = ",\"unused\":true"; // what the release says about the work
+    private volatile int exit = 1; // the round's exit code
+    private volatile String result = ",\"unused\":true"; // work outcome, sent with the release
 
-    // Used by begin, and then by keep:
+    // Owned by begin, and afterward by keep.
     private InetAddress[] addresses;
-    private Pipe pipe; // the connection; null: there is none
+    private Pipe pipe; // null while disconnected
     private boolean queued;
-    private boolean held; // keep runs
-    private double served = now(); // when a sidecar last did something for this lock
+    private boolean held; // keep is running
+    private double served = now(); // when a sidecar last served this lock
     private double looked, catchingUp; // see judge
 
     private boolean works = true; // the thread may be interrupted; guarded by this
-    private boolean interrupted; // it was; guarded by this
+    private boolean interrupted; // the thread was interrupted; guarded by this
 
     private Sidelock(String kind, String name, Map<String, ?> parameters) {
         var address = System.getenv().getOrDefault("SIDELOCK_SERVER", "localhost:5625");
@@ -154,9 +158,9 @@ public final class Sidelock implements AutoCloseable {
     /** Returns the fencing token. Send it with each write. */
     public long token() { return token; }
 
-    /** Throws Lost unless the lock is certain, and after close. */
+    /** Throws Lost if the lock is no longer guaranteed or has been closed. */
     public void check() {
-        // After a pause of this process, the sidecar is being asked.
+        // After a process pause, give the sidecar time to confirm the lock.
         double limit = now() + PAUSE + CATCH_UP;
         for (; lost == null && !over && now() < limit; pause(0.001)) {
             if (isCertain()) return;
@@ -164,15 +168,14 @@ public final class Sidelock implements AutoCloseable {
         throw loss();
     }
 
-    /** Returns what a holder of this name has saved; null if there is nothing. */
+    /** Returns the value saved by a holder of this resource, or null if there is none. */
     public byte[] load() {
         var answer = ask("GET", "?raw=true", null, new StringBuilder());
         return answer.status == 200 ? answer.data : null;
     }
 
     /**
-     * Saves up to 32 KiB for the next holder of this name. Null deletes what is saved.
-     *
+     * Saves up to 32 KiB for the next holder of this resource. Passing null deletes the value.
      * @throws Lost if the lock is lost. Nothing is written after the loss, but an attempt whose response
      *     was lost may have succeeded before it. The message of any exception says so.
      */
@@ -181,7 +184,7 @@ public final class Sidelock implements AutoCloseable {
         var body = some ? "{\"value_base64\":\"" + Base64.getEncoder().encodeToString(data) + "\"}" : null;
         var caveat = new StringBuilder();
         for (int status = 0; status != 200; ) {
-            // The version that it replaces keeps a late copy of the call from undoing the next one.
+            // The version check prevents a delayed duplicate from overwriting a later save.
             Answer answer;
             try {
                 answer = ask(some ? "PUT" : "DELETE", "?token=" + token + "&version=" + version, body, caveat);
@@ -200,8 +203,8 @@ public final class Sidelock implements AutoCloseable {
     private static final String MAYBE_SAVED = "; an earlier attempt may have saved the value";
 
     /**
-     * Makes a call for what is saved. It returns an answer of 200, no_value or value_changed. It fills
-     * caveat once a write may have taken effect.
+     * Sends a request for the saved value, retrying until the response is 200, no_value or
+     * value_changed. It sets caveat once a write may have taken effect.
      */
     private Answer ask(String method, String query, String body, StringBuilder caveat) {
         boolean writes = !method.equals("GET");
@@ -212,7 +215,7 @@ public final class Sidelock implements AutoCloseable {
                 answer = Pipe.call(server, method, "/v1/values/" + name + query, body);
             } catch (IOException e) {
                 if (writes && caveat.isEmpty() && !(e instanceof ConnectException)) caveat.append(MAYBE_SAVED);
-                continue; // until a sidecar answers, or the lock is lost
+                continue; // retry until a sidecar responds or the lock is lost
             }
             var code = answer.status == 200 ? "" : text(answer.text(), "code");
             if (answer.status == 200 || List.of("no_value", "value_changed").contains(code)) return answer;
@@ -232,14 +235,14 @@ public final class Sidelock implements AutoCloseable {
         return new Lost(what + " is lost (token " + token + "): " + why);
     }
 
-    /** Says that the round is done. Without it, close says that it has failed. */
+    /** Marks the round as done. Otherwise, close reports it as failed. */
     public void done() { exit = 0; }
 
     /** Releases the lock. */
     @Override public void close() {
         synchronized (this) {
             works = false;
-            if (interrupted) Thread.interrupted(); // the work is over
+            if (interrupted) Thread.interrupted(); // clear our own interrupt
         }
         if (over) return;
         String why = lost;
@@ -254,7 +257,7 @@ public final class Sidelock implements AutoCloseable {
         }
     }
 
-    /** Waits until the group knows that the round is done. Otherwise, others would repeat it. */
+    /** Blocks until the cluster has recorded the round as done, so that it is not repeated. */
     private void tell() {
         System.getLogger("sidelock").log(System.Logger.Level.WARNING,
             what + ": the round is done, but no sidecar answers; waiting to say so");
@@ -265,9 +268,9 @@ public final class Sidelock implements AutoCloseable {
             try {
                 addresses = InetAddress.getAllByName(server.getHost());
             } catch (IOException e) {
-                // the old addresses may do
+                // Fall back to the previous addresses.
             }
-            Collections.rotate(Arrays.asList(addresses), turn); // a sidecar may hang
+            Collections.rotate(Arrays.asList(addresses), turn); // a sidecar may be hung
             release();
         }
     }
@@ -293,7 +296,7 @@ public final class Sidelock implements AutoCloseable {
         return this;
     }
 
-    /** Keeps the lock until close, and interrupts the work if it is lost. */
+    /** Maintains the lock until close, and interrupts the work if the lock is lost. */
     private void keep() {
         while (!over && lost == null) {
             step();
@@ -305,9 +308,9 @@ public final class Sidelock implements AutoCloseable {
                 worker.interrupt();
             }
         }
-        while (!over) pause(LOOK); // until then, the lock stays taken for the work
+        while (!over) pause(LOOK); // keep the lock reserved until the work stops
         hangUp();
-        while (released == 0 && now() < until) { // others would wait for the TTL
+        while (released == 0 && now() < until) { // or waiters would wait for the TTL
             pause(LOOK);
             release();
         }
@@ -315,12 +318,12 @@ public final class Sidelock implements AutoCloseable {
 
     private boolean isCertain() { return now() < endBy(); }
 
-    /** Returns when the work must end: some time before the safe deadline. */
+    /** Returns when the work must stop, which is shortly before the safe deadline. */
     private double endBy() { return until - Math.max(0.05, ttl / 20); }
 
     /**
-     * Gives the lock up when its time is over. If this process was paused, the sidecar may have
-     * renewed the lock, and gets a moment to say so.
+     * Marks the lock as lost once its deadline passes. After a process pause, the sidecar may have
+     * renewed the lock, so it gets a short grace period to confirm that.
      */
     private void judge() {
         double now = now(), endBy = endBy();
@@ -332,9 +335,9 @@ public final class Sidelock implements AutoCloseable {
         }
     }
 
-    // The conversation with the sidecar.
+    // Sidecar protocol.
 
-    /** Listens to the sidecar for a moment. */
+    /** Waits briefly for messages from the sidecar and handles them. */
     private void step() {
         List<String> lines;
         try {
@@ -363,10 +366,10 @@ public final class Sidelock implements AutoCloseable {
     }
 
     private void connect() throws IOException {
-        if (!held) { // later, a slow name server must not delay the end of the work
+        if (!held) { // once the lock is held, slow DNS must not delay stopping the work
             addresses = InetAddress.getAllByName(server.getHost());
         }
-        pipe = new Pipe(server, addresses, held ? LOOK : PATIENCE / 2); // a JVM is slow at its first TLS
+        pipe = new Pipe(server, addresses, held ? LOOK : PATIENCE / 2); // first JVM TLS is slow
         queued = false;
         if (token != 0) {
             call(pipe, "resume", "");
@@ -401,13 +404,13 @@ public final class Sidelock implements AutoCloseable {
     private void take(String line) {
         int status = (int) number(line, "status");
         var event = text(line, "event");
-        if (line.contains("\"holds\":[")) { // the answer to ask: the time counts from the question
+        if (line.contains("\"holds\":[")) { // keepalive response; valid from when it was sent
             pipe.asking = false;
             until = Math.max(until, pipe.asked + number(line, "valid_for_ms") / 1e3);
             if (queued) served = now();
         } else if (event.equals("lost")) {
             lost = text(line, "why") + text(line, "reason");
-        } else if (!event.isEmpty()) { // queued; for jeopardy, the deadline decides
+        } else if (!event.isEmpty()) { // queued; jeopardy is left to the deadline check
             queued = true;
             served = now();
             outages.remove(server);
@@ -421,7 +424,7 @@ public final class Sidelock implements AutoCloseable {
                 retry(e.toString());
             }
         } else if (status < 300 || token != 0 && List.of(409, 410, 423).contains(status)) {
-            lost = "expired"; // the group has forgotten the lease
+            lost = "expired"; // the cluster no longer knows the lease
         } else {
             takeRefusal(status, line);
         }
@@ -429,10 +432,10 @@ public final class Sidelock implements AutoCloseable {
 
     private void takeRefusal(int status, String line) {
         var text = what + ": " + text(line, "detail");
-        if (status == 423 || status == 409) { // 409: the round is over
+        if (status == 423 || status == 409) { // 409: the round has already finished
             var holder = text(line, "owner");
             throw new Held(holder.isEmpty() ? text : what + " is held by " + holder, text(line, "code"));
-        } else if (status == 410) { // the place in the queue is lost
+        } else if (status == 410) { // the queue position was lost
             startAgain();
         } else if (token != 0 || status >= 500 || line.contains("\"retryable\":true")) {
             retry(text);
@@ -458,21 +461,21 @@ public final class Sidelock implements AutoCloseable {
     }
 
     /**
-     * Returns for how long the server has not served this process. During a long outage each call
-     * fails at once. Otherwise all threads of a site would wait.
+     * Returns how long the server has been unavailable to this process. During a long outage, requests
+     * fail fast so that they do not block all of the application's threads.
      */
     private double outage() {
         return now() - outages.merge(server, new double[] {served, now()}, (old, next) ->
             new double[] {next[1] - old[1] < 30 ? Math.min(old[0], next[0]) : next[0], next[1]})[0];
     }
 
-    /** Ends the connection. A sidecar that notices it releases the lock. */
+    /** Closes the connection. The sidecar releases the lock when it detects the disconnect. */
     private void hangUp() {
         if (pipe != null) pipe.close();
         pipe = null;
     }
 
-    /** Sets released if a sidecar answers within two seconds. */
+    /** Sends a release request, and sets released if a sidecar responds within two seconds. */
     private void release() {
         double limit = now() + 2;
         try (var p = new Pipe(server, addresses, 1)) {
@@ -484,7 +487,7 @@ public final class Sidelock implements AutoCloseable {
                 }
             }
         } catch (IOException | NumberFormatException e) {
-            // it is repeated later
+            // The caller retries.
         }
     }
 
@@ -500,7 +503,7 @@ public final class Sidelock implements AutoCloseable {
         return '"' + text.replace("\\", "\\\\").replace("\"", "\\\"") + '"';
     }
 
-    /** Returns a number in a line of JSON, or 0. Texts never match: their quotes are escaped. */
+    /** Returns a numeric JSON field, or 0. String contents never match: their quotes are escaped. */
     private static long number(String line, String name) {
         var found = Pattern.compile('"' + name + "\":(\\d+)").matcher(line);
         return found.find() ? Long.parseLong(found.group(1)) : 0;
@@ -511,7 +514,7 @@ public final class Sidelock implements AutoCloseable {
         return found.find() ? found.group(1) : "";
     }
 
-    /** Stays open: the process may run out of file descriptors. Null: there is none. */
+    /** Kept open in case the process runs out of file descriptors. Null if unavailable. */
     private static final RandomAccessFile UPTIME = openUptime();
 
     private static RandomAccessFile openUptime() {
@@ -522,7 +525,7 @@ public final class Sidelock implements AutoCloseable {
         }
     }
 
-    /** Returns seconds. On Linux, they count while the machine sleeps; System.nanoTime does not. */
+    /** Returns monotonic seconds. On Linux this includes suspended time, unlike System.nanoTime. */
     private static double now() {
         if (UPTIME == null) return System.nanoTime() / 1e9;
         synchronized (UPTIME) {
@@ -535,10 +538,10 @@ public final class Sidelock implements AutoCloseable {
         }
     }
 
-    /** A connection for calls and answers, each a line of JSON: POST /v1/pipeline. */
+    /** A POST /v1/pipeline connection. Requests and responses are newline-delimited JSON. */
     private static final class Pipe implements AutoCloseable {
-        double asked = now(); // the last question
-        boolean asking; // it is open
+        double asked = now(); // when the last keepalive was sent
+        boolean asking; // a keepalive is in flight
         private final Socket socket;
         private final InputStream in;
         private String head;
@@ -559,7 +562,7 @@ public final class Sidelock implements AutoCloseable {
                 + "Connection: close\r\n\r\n";
         }
 
-        /** Makes one plain call. */
+        /** Sends a single request outside the pipeline. */
         static Answer call(URI server, String method, String path, String body) throws IOException {
             var url = server.resolve(server.getPath().replaceAll("/$", "") + path).toURL();
             var call = (HttpURLConnection) url.openConnection(Proxy.NO_PROXY);
@@ -603,7 +606,7 @@ public final class Sidelock implements AutoCloseable {
             throw failed;
         }
 
-        /** The API key; "" if there is none. Its file may be replaced at any time. */
+        /** Returns the API key, or "". The key file is reread because it may be rotated. */
         private static String key() throws IOException {
             var key = System.getenv().getOrDefault("SIDELOCK_API_KEY", "").strip();
             var file = System.getenv("SIDELOCK_API_KEY_FILE");
@@ -634,7 +637,7 @@ public final class Sidelock implements AutoCloseable {
             try {
                 socket.close();
             } catch (IOException e) {
-                // it is closed all the same
+                // The socket is closed regardless.
             }
         }
 
@@ -648,7 +651,7 @@ public final class Sidelock implements AutoCloseable {
             head = "";
         }
 
-        /** Asks for how long the lock is certain, unless that is open already. */
+        /** Sends a keepalive to learn the lock's validity, unless one is already in flight. */
         void ask() throws IOException {
             if (asking) return;
             asked = now();
@@ -656,7 +659,7 @@ public final class Sidelock implements AutoCloseable {
             send("\"do\":\"alive\"");
         }
 
-        /** Returns the lines that come within some seconds. */
+        /** Returns the lines received within the given number of seconds. */
         List<String> read(double within) throws IOException {
             socket.setSoTimeout(Math.max(1, (int) (1e3 * within)));
             var data = new byte[65536];
@@ -673,7 +676,7 @@ public final class Sidelock implements AutoCloseable {
                 status = Integer.parseInt(all.substring(9, 12));
                 drop(end + 4);
             }
-            if (status > 200) { // one refusal of all calls
+            if (status > 200) { // the whole pipeline was rejected
                 var refusal = new String(raw, "UTF-8").strip();
                 if (refusal.endsWith("}")) return List.of("{\"status\":" + status + "," + refusal);
             }
@@ -689,7 +692,7 @@ public final class Sidelock implements AutoCloseable {
 
         private void drop(int n) { raw = java.util.Arrays.copyOfRange(raw, n, raw.length); }
 
-        /** Returns the whole lines that have come, without the frames of HTTP. */
+        /** Returns the complete lines received so far, with the HTTP chunk framing removed. */
         private List<String> lines() throws IOException {
             for (;;) {
                 var all = new String(raw, "ISO-8859-1");
