@@ -26,8 +26,8 @@ func parseListenAddr(text string) (netip.AddrPort, error) {
 	}
 	addr, err := netip.ParseAddrPort(full)
 	if err != nil {
-		return addr, fmt.Errorf("%q is not host:port, with an IP address and a number up to 65535: "+
-			"write 127.0.0.1:5625, localhost:5625, [::1]:5625, or :5625 for every interface", text)
+		return addr, fmt.Errorf("%q is not host:port with an IP address and a port up to 65535: "+
+			"use 127.0.0.1:5625, localhost:5625, [::1]:5625, or :5625 for all interfaces", text)
 	}
 	return netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()), nil
 }
@@ -95,7 +95,7 @@ func localAddrToward(join []string, r discover.Resolver) (netip.Addr, error) {
 			return local.AddrPort().Addr().Unmap(), nil
 		}
 	}
-	return netip.Addr{}, errors.New("this machine has no route to others")
+	return netip.Addr{}, errors.New("no network route to other machines")
 }
 
 // routeTargets yields the addresses that the --join entries resolve to, in order, followed by two documentation

@@ -111,7 +111,7 @@ func newRootCommand(c *invocation) *cobra.Command {
 		Use:   "sidelock COMMAND",
 		Short: "A lock, lease and leader-election sidecar",
 		Long: "A lock, lease and leader-election sidecar.\n" +
-			"Start one beside each copy of your application and curl it.",
+			"Run one next to each instance of your application and call it over HTTP.",
 
 		Version:                    version.Get().Version,
 		Args:                       checkCommand,
@@ -130,38 +130,38 @@ func newRootCommand(c *invocation) *cobra.Command {
 	for _, name := range []string{"help", "version"} { // too well known to need listing
 		root.Flag(name).Hidden = true
 	}
-	value := &cobra.Command{Use: "value COMMAND", Short: "Read and write the small values of locks", Long: valueHelp,
+	value := &cobra.Command{Use: "value COMMAND", Short: "Read and write the small values stored with locks", Long: valueHelp,
 		Args: root.Args, RunE: root.RunE}
 	parent := value
 	add := func(command any, use, short, long string) {
 		parent.AddCommand(c.newCommand(command, &cobra.Command{Use: use, Short: short, Long: long}))
 	}
 	add(&getValueCommand{}, "get", "Print the value of a lock", "")
-	add(&setValueCommand{}, "set VALUE", "Write the value of a lock; - reads it from the standard input", "")
+	add(&setValueCommand{}, "set VALUE", "Set the value of a lock; - reads it from standard input", "")
 	add(&deleteValueCommand{}, "delete", "Delete the value of a lock", "")
 	add(&listValuesCommand{}, "list", "List the locks that have a value", "")
 	add(&exportCommand{}, "export", "Print all values as JSON, for import", "")
-	add(&importCommand{}, "import", "Write the values of an export, from the standard input", importHelp)
+	add(&importCommand{}, "import", "Import exported values from standard input", importHelp)
 	parent = root
-	add(&serveCommand{}, "serve", "Run one sidecar; with no flags a group of one", serveHelp)
-	add(&devCommand{}, "dev", "Run a group of sidecars on this machine, to play with", "")
+	add(&serveCommand{}, "serve", "Run a sidecar (by default, a single-node cluster)", serveHelp)
+	add(&devCommand{}, "dev", "Run a local cluster for development", "")
 	add(&runCommand{}, "run --lock NAME [flags] -- CMD…", "Hold a lock while a command runs", runHelp)
-	add(&electCommand{}, "elect NAME [flags] [-- CMD…]", "Stand for an election; run a command while leading", electHelp)
-	add(&electorCommand{}, "kubernetes-elector", "Replace the retired leader-elector of Kubernetes", electorHelp)
-	add(&listCommand{kind: client.KindLock}, "locks", "List locks: who has them, how many wait", "")
-	add(&listCommand{kind: client.KindElection}, "elections", "List elections: who leads, how many stand by", "")
+	add(&electCommand{}, "elect NAME [flags] [-- CMD…]", "Campaign in an election; run a command while leading", electHelp)
+	add(&electorCommand{}, "kubernetes-elector", "Replace the retired Kubernetes leader-elector sidecar", electorHelp)
+	add(&listCommand{kind: client.KindLock}, "locks", "List locks with their holders and waiter counts", "")
+	add(&listCommand{kind: client.KindElection}, "elections", "List elections with their leaders and candidate counts", "")
 	add(&showCommand{}, "show NAME", "Show one lock or election: holders, queue, history", "")
 	root.AddCommand(value)
-	add(&watchCommand{}, "watch", "Follow what happens to locks and elections", "")
-	add(&releaseCommand{}, "release [NAME]", "Take a lock from its holder, or many locks", "")
-	add(&handoverCommand{}, "handover NAME", "Let the next candidate of an election lead", handoverHelp)
-	add(&doctorCommand{}, "doctor", "Find what keeps a sidecar from starting or joining", doctorHelp)
-	add(&statusCommand{}, "status", "Show the group at a glance, and whether it is healthy", "")
-	add(&membersCommand{}, "members", "List the sidecars of the group, with IDs and roles", "")
-	add(&removeCommand{}, "remove MEMBER", "Take a member that is gone for good out of the group", removeHelp)
-	add(&limitsCommand{}, "limits", "Show the limits of the group, or change them", limitsHelp)
-	add(&recoverCommand{}, "recover", "Make one survivor a new group, if most voters are lost", "")
-	add(&versionCommand{}, "version", "Print version, commit, Go and raft", "")
+	add(&watchCommand{}, "watch", "Stream lock and election events", "")
+	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
+	add(&handoverCommand{}, "handover NAME", "Transfer an election's leadership to the next candidate", handoverHelp)
+	add(&doctorCommand{}, "doctor", "Diagnose why a sidecar cannot start or join", doctorHelp)
+	add(&statusCommand{}, "status", "Show cluster status and health", "")
+	add(&membersCommand{}, "members", "List cluster members with their IDs and roles", "")
+	add(&removeCommand{}, "remove MEMBER", "Remove a permanently lost member from the cluster", removeHelp)
+	add(&limitsCommand{}, "limits", "Show or change the cluster's limits", limitsHelp)
+	add(&recoverCommand{}, "recover", "Rebuild the cluster from one survivor after quorum loss", "")
+	add(&versionCommand{}, "version", "Print the version, commit, and Go and raft versions", "")
 	return root
 }
 

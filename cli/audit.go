@@ -19,12 +19,12 @@ func (s *serveCommand) openAuditLog(c *invocation, log *slog.Logger) (close func
 	if s.AuditLog != "-" {
 		f := &auditFile{path: s.AuditLog, log: log}
 		if err := f.open(); err != nil {
-			return nil, c.flagError("audit-log", "%v: name a file that this user may write, or - for the standard output", err)
+			return nil, c.flagError("audit-log", "%v: specify a writable file, or - for standard output", err)
 		}
 		to, torn = f, f.torn
 	}
 	lines := newAsyncWriter(to, auditBacklog, func(lost int) {
-		log.Error("lines of the audit log were lost", "lines", lost)
+		log.Error("dropped audit log lines", "lines", lost)
 		s.Audit.Error("lines_lost", "lines", lost)
 	})
 	s.Audit, s.AuditLost = newLogger(lines, "info", LogJSON).With("node", s.Node), lines.totalDropped.Load
@@ -74,14 +74,14 @@ func (f *auditFile) Write(line []byte) (n int, err error) {
 	onDisk, statErr := os.Stat(f.path)
 	if opened, err := f.Stat(); statErr != nil || err != nil || !os.SameFile(onDisk, opened) {
 		if err := f.open(); err != nil {
-			f.log.Error("the audit log was moved, and no new file can be opened: the old one is still used", "err", err)
+			f.log.Error("failed to reopen rotated audit log; still writing to the old file", "err", err)
 		}
 	}
 	if f.torn {
 		line = append([]byte("\n"), line...)
 	}
 	if n, err = f.File.Write(line); err != nil {
-		f.log.Error("the audit log cannot be written: lines are lost", "err", err)
+		f.log.Error("failed to write audit log; dropping lines", "err", err)
 	}
 	f.torn = err != nil && (f.torn || n > 0)
 	return n, err

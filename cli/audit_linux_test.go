@@ -64,7 +64,7 @@ func TestAuditLog_WriteFails_IsLoggedAndCounted(t *testing.T) {
 	}
 	s.Audit.Info("granted")
 	flush()
-	if !strings.Contains(log.String(), "the audit log cannot be written") || s.AuditLost() != 1 {
+	if !strings.Contains(log.String(), "failed to write audit log") || s.AuditLost() != 1 {
 		t.Errorf("%d lost: %s", s.AuditLost(), log.String())
 	}
 }

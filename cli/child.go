@@ -48,22 +48,22 @@ func execError(name string, err error) error {
 	code, text := ExitNotFound, ""
 	switch {
 	case missing && envAssignment.MatchString(name):
-		text = fmt.Sprintf("there is no command %q; to set a variable: -- env %s …", name, name)
+		text = fmt.Sprintf("command %q not found; to set a variable, use: -- env %s …", name, name)
 	case missing && strings.ContainsAny(name, " ;|&$<>"):
-		text = fmt.Sprintf("there is no command %q; a line for a shell needs one: -- sh -c %q", name, name)
+		text = fmt.Sprintf("command %q not found; to run a shell command line, use: -- sh -c %q", name, name)
 	case errors.Is(err, exec.ErrNotFound):
-		text = fmt.Sprintf("there is no command %q in $PATH", name)
+		text = fmt.Sprintf("command %q not found in $PATH", name)
 	case missing:
-		text = fmt.Sprintf("there is no %q, or the interpreter that its first line names is missing", name)
+		text = fmt.Sprintf("%q does not exist, or the interpreter in its shebang line is missing", name)
 	case errors.Is(err, exec.ErrDot):
-		text = fmt.Sprintf("%q is in this directory; if it is meant, say ./%s", name, name)
+		text = fmt.Sprintf("%q is in the current directory; to run it, use ./%s", name, name)
 	case errors.Is(err, fs.ErrPermission):
-		code, text = ExitNotExecutable, fmt.Sprintf("%q may not be executed; if it is a script: chmod +x", name)
+		code, text = ExitNotExecutable, fmt.Sprintf("no permission to execute %q; if it is a script, run chmod +x", name)
 	case errors.Is(err, syscall.ENOEXEC):
 		code, text = ExitNotExecutable, fmt.Sprintf(
-			"%q is neither a script nor a program for this machine; its processor is %s", name, runtime.GOARCH)
+			"%q is neither a script nor an executable for this machine's architecture, %s", name, runtime.GOARCH)
 	default:
-		code, text = ExitNotExecutable, fmt.Sprintf("%q cannot be run: %v", name, err)
+		code, text = ExitNotExecutable, fmt.Sprintf("failed to run %q: %v", name, err)
 	}
 	return &exitError{code: code, text: text}
 }
@@ -168,7 +168,7 @@ type exitStatus struct {
 // describe returns a human-readable description of the status.
 func (e exitStatus) describe() string {
 	if e.signal != "" {
-		return "was ended by " + e.signal
+		return "was terminated by " + e.signal
 	}
-	return fmt.Sprintf("ended with exit code %d", e.code)
+	return fmt.Sprintf("exited with code %d", e.code)
 }

@@ -20,15 +20,16 @@ type limitsCommand struct {
 	outputFlag
 }
 
-const limitsHelp = `Show the limits of the group. With flags, first change those that are given.
-Lower limits end nothing: they only refuse new leases until there is room.`
+const limitsHelp = `Show the cluster's limits, after changing any that are given as flags.
+Lowering a limit does not affect existing leases. New leases are rejected until
+usage falls below the limit.`
 
 // Run changes the limits given as flags and then prints all limits.
 func (v *limitsCommand) Run(ctx context.Context, c *invocation) error {
 	minTTL := api.MillisecondsOf(v.MinTTL)
 	if c.isSet("max-leases") && v.MaxLeases == 0 || c.isSet("max-state-mib") && v.MaxStateMiB == 0 ||
 		c.isSet("min-ttl") && minTTL == 0 {
-		return usageError("0 is no limit: leave the flag out to keep the present one")
+		return usageError("0 is not a valid limit: omit the flag to keep the current value")
 	}
 	cl, err := v.adminClient(ctx, c)
 	if err != nil {

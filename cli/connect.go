@@ -22,9 +22,9 @@ const defaultServer = "http://localhost:5625"
 
 // clientFlags holds the flags shared by all commands that talk to a sidecar.
 type clientFlags struct {
-	Server     string `flag:"server" env:"" placeholder:"URL" default:"http://localhost:5625" help:"Sidecar to ask: http://host:port, https://host:port or unix:///path/to/socket."`
+	Server     string `flag:"server" env:"" placeholder:"URL" default:"http://localhost:5625" help:"Sidecar to connect to: http://host:port, https://host:port or unix:///path/to/socket."`
 	APIKeyFile string `flag:"api-key-file" env:"" placeholder:"FILE" help:"File with the API key. $SIDELOCK_API_KEY can hold the key itself instead."`
-	APICA      string `flag:"api-ca" env:"" placeholder:"FILE" help:"CA certificates for https, in PEM. Default: those of this machine."`
+	APICA      string `flag:"api-ca" env:"" placeholder:"FILE" help:"CA certificates for https, in PEM. Default: the system's trusted CAs."`
 }
 
 // apiKeyVar names the variable that holds the API key itself. There is no corresponding flag, because every user on
@@ -66,7 +66,7 @@ func (s *clientFlags) client(c *invocation, options ...client.Option) (*client.C
 	}
 	if u, err := url.Parse(s.url()); err == nil && u.Scheme == "http" && !isLoopback(u.Hostname()) && s.hasKey(c) {
 		c.warnings = append(c.warnings, fmt.Sprintf(
-			"the API key goes to %s in plain text: use https://, or a sidecar on this machine", u.Host))
+			"the API key is sent to %s in plain text: use https://, or a sidecar on this machine", u.Host))
 		c.flushWarnings()
 	}
 	cl, err := client.New(s.url(), append(options, c.host.clientOptions...)...)
@@ -129,14 +129,14 @@ func (r *readFlags) readClient(ctx context.Context, c *invocation) (*admin.Admin
 // reportOutage warns that the preceding output may be stale if the cluster has no quorum.
 func (c *invocation) reportOutage(cluster *api.Cluster) {
 	if cluster.Health.State == stateUnavailable {
-		c.out.line("\nthis is what the sidecar knew last, because the group does not answer: %s; "+
-			"`sidelock status` says more", sanitize(cluster.Health.Says))
+		c.out.line("\nshowing the sidecar's last known state because the cluster is unavailable: %s; "+
+			"run `sidelock status` for details", sanitize(cluster.Health.Says))
 	}
 }
 
 // errUnresponsive indicates that a sidecar did not respond to a request that it can serve from memory.
-var errUnresponsive = errors.New("does not answer: it is paused (`kill -CONT PID`) or hangs (restart it), " +
-	"or a firewall is in the way")
+var errUnresponsive = errors.New("is not responding: it is paused (`kill -CONT PID`), hung (restart it), " +
+	"or blocked by a firewall")
 
 // getCluster returns the sidecar's view of the cluster. It returns [errUnresponsive] if there is no response within
 // localReadTimeout.
@@ -172,7 +172,7 @@ func (c *invocation) checkResponsive(ctx context.Context, sidecar *admin.Admin) 
 
 // adminFlags holds the flags of the commands that make administrative requests.
 type adminFlags struct {
-	DataDir string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar on this machine. Default: that of the sidecar at --server, else as for serve."`
+	DataDir string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar on this machine. Default: the one reported by --server, otherwise the same as for serve."`
 
 	clientFlags
 }
@@ -210,7 +210,7 @@ func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Adm
 	}
 	if err := c.checkResponsive(ctx, admin.New(cl)); err != nil {
 		return nil, errors.New(errorText(err) + ". Run this as the sidecar's user or root, on its machine (in a " +
-			"container: inside it), with its --data-dir; or use an API key with admin")
+			"container: inside it), with its --data-dir; or use an API key with admin permission")
 	}
 	return admin.New(cl), nil
 }

@@ -134,11 +134,11 @@ func TestAuthFailure_NamesCredentialFlags(t *testing.T) {
 		if out.code != ExitFailed || strings.Contains(out.stderr, wrongKey) {
 			t.Errorf("exit code %d", out.code)
 		}
-		mustContain(t, out.stderr, "(unauthenticated); name the file of a key with --api-key-file", "$SIDELOCK_API_KEY")
+		mustContain(t, out.stderr, "(unauthenticated); pass a key file with --api-key-file", "$SIDELOCK_API_KEY")
 	}
 	secure := newAuthSidecar(t, true)
 	out := invoke(t, []string{"SIDELOCK_API_KEY=" + testKey}, "locks", "--server", secure.URL)
-	mustContain(t, out.stderr, "certificate is not trusted here", "--api-ca")
+	mustContain(t, out.stderr, "certificate is not trusted", "--api-ca")
 }
 
 func TestCredentials_Invalid_IsUsageError(t *testing.T) {
@@ -147,14 +147,14 @@ func TestCredentials_Invalid_IsUsageError(t *testing.T) {
 		env, args []string
 		want      []string
 	}{
-		"no such file":      {nil, []string{"--api-key-file", key + ".none"}, []string{"the API key cannot be read", "no such file"}},
-		"no key in it":      {nil, []string{"--api-key-file", junk}, []string{junk + " must have one API key in it"}},
-		"a broken key":      {[]string{"SIDELOCK_API_KEY=a b c"}, nil, []string{"the API key is empty, or has characters"}},
+		"no such file":      {nil, []string{"--api-key-file", key + ".none"}, []string{"failed to read API key", "no such file"}},
+		"no key in it":      {nil, []string{"--api-key-file", junk}, []string{junk + " must contain exactly one API key"}},
+		"a broken key":      {[]string{"SIDELOCK_API_KEY=a b c"}, nil, []string{"API key is empty or contains invalid characters"}},
 		"two keys":          {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_API_KEY_FILE=" + key}, nil, []string{"SIDELOCK_API_KEY is set too"}},
 		"no authority":      {nil, []string{"--api-ca", ca + ".none", "--server", "https://localhost"}, []string{"--api-ca: open"}},
-		"no certificate":    {nil, []string{"--api-ca", junk, "--server", "https://localhost"}, []string{"there is no CA certificate"}},
-		"plain http":        {nil, []string{"--api-ca", ca}, []string{`"http://localhost:5625" does not begin with https://`}},
-		"a socket":          {nil, []string{"--api-ca", ca, "--server", "unix:///run/x"}, []string{"does not begin with https://"}},
+		"no certificate":    {nil, []string{"--api-ca", junk, "--server", "https://localhost"}, []string{"no PEM-encoded CA certificate"}},
+		"plain http":        {nil, []string{"--api-ca", ca}, []string{`require an https:// address, got "http://localhost:5625"`}},
+		"a socket":          {nil, []string{"--api-ca", ca, "--server", "unix:///run/x"}, []string{"require an https:// address"}},
 		"the key as a flag": {nil, []string{"--api-key", testKey}, []string{"unknown flag: --api-key"}},
 	} {
 		out := invoke(t, c.env, append([]string{"locks"}, c.args...)...)

@@ -24,9 +24,9 @@ import (
 // devCommand implements `sidelock dev`, which runs a cluster of real processes on one machine for experimentation.
 type devCommand struct {
 	Nodes        int           `flag:"nodes" placeholder:"N" default:"3" help:"Number of sidecars."`
-	DataDir      string        `flag:"data-dir" placeholder:"DIR" help:"Directory that keeps the data for the next start. Default: a temporary directory."`
+	DataDir      string        `flag:"data-dir" placeholder:"DIR" help:"Directory in which data persists across runs. Default: a temporary directory."`
 	BasePort     int           `flag:"base-port" placeholder:"PORT" default:"5625" help:"API port of the first node. Its peer port is one higher, the next node's ports are ten higher. 0: any free ports."`
-	RestartAfter time.Duration `flag:"restart-after" placeholder:"TIME" default:"30s" help:"Time after which a node that was killed starts again."`
+	RestartAfter time.Duration `flag:"restart-after" placeholder:"TIME" default:"30s" help:"Delay before a killed node is restarted."`
 	LogLevel     string        `flag:"log-level" placeholder:"LEVEL" enum:"debug,info,warn,error" default:"warn" help:"Lowest level to log: debug, info, warn or error."`
 }
 
@@ -48,7 +48,7 @@ func (d *devCommand) Run(c *invocation) error {
 	}
 	if d.DataDir == "" {
 		if g.DataDir, err = os.MkdirTemp("", "sidelock-dev-"); err != nil {
-			return fmt.Errorf("no temporary directory (say --data-dir): %w", err)
+			return fmt.Errorf("failed to create a temporary directory (set --data-dir): %w", err)
 		}
 		g.temporary = true
 		defer os.RemoveAll(g.DataDir)
@@ -192,7 +192,7 @@ func pollNode(ctx context.Context, url string, check func(*admin.Admin) error) e
 func (g *devCluster) printWelcome(view *api.Cluster) {
 	p, kept, leader := &printer{w: g.stdout}, "kept", ""
 	if g.temporary {
-		kept = "removed at the end"
+		kept = "removed on exit"
 	}
 	nodes := [][]string{{"NODE", "API", "PID", "ROLE"}}
 	for _, n := range g.nodes {
@@ -203,10 +203,10 @@ func (g *devCluster) printWelcome(view *api.Cluster) {
 		nodes = append(nodes, []string{n.name, "http://" + n.ports.host(), pid, describeRole(view, n.name)})
 	}
 	first, last := g.nodes[0].ports.host(), g.nodes[len(g.nodes)-1].ports.host()
-	p.line("A group of %d on this machine, data in %s (%s)\n", len(g.nodes), g.DataDir, kept)
+	p.line("Started a %d-node cluster on this machine, data in %s (%s)\n", len(g.nodes), g.DataDir, kept)
 	p.table(nodes)
-	p.line("\nWatch the group in a browser:\n  http://%s/ui", first)
-	p.line("Take a lock, and look at it through another sidecar:")
+	p.line("\nWatch the cluster in a browser:\n  http://%s/ui", first)
+	p.line("Acquire a lock and read it through another sidecar:")
 	p.line("  curl -d ttl=60s %s/v1/locks/hello", first)
 	p.line("  curl %s/v1/locks/hello", last)
 	switch {
@@ -229,7 +229,7 @@ func describeRole(v *api.Cluster, name string) string {
 			return m.Role
 		}
 	}
-	return "not in the group"
+	return "not in the cluster"
 }
 
 // nodePorts holds a node's two loopback ports.
@@ -264,7 +264,7 @@ func allocateDevPorts(base, count int) ([]nodePorts, error) {
 	reserve := func(host string, port int) (int, error) {
 		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 		if err != nil {
-			return 0, fmt.Errorf("nothing was started: %w; --base-port moves all ports", err)
+			return 0, fmt.Errorf("nothing was started: %w; choose other ports with --base-port", err)
 		}
 		reserved = append(reserved, l)
 		return l.Addr().(*net.TCPAddr).Port, nil

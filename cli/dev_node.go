@@ -36,7 +36,7 @@ func (g *devCluster) superviseNode(ctx context.Context, n *devNode, fail context
 		case ctx.Err() != nil:
 			return
 		case !g.bootstrapped.Load():
-			fail(fmt.Errorf("%s ended before the group had formed: %w; its log is above", n, err))
+			fail(fmt.Errorf("%s exited before the cluster bootstrapped: %w; see its log above", n, err))
 			return
 		}
 		untilRestart, cancel := context.WithTimeout(ctx, g.RestartAfter)
@@ -51,7 +51,7 @@ func (g *devCluster) superviseNode(ctx context.Context, n *devNode, fail context
 func (g *devCluster) runNode(ctx context.Context, n *devNode) error {
 	executable, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("where is this program? %w", err)
+		return fmt.Errorf("failed to locate the sidelock executable: %w", err)
 	}
 	cmd := exec.CommandContext(ctx, executable, g.serveArgs(n)...)
 	cmd.Env = g.env
@@ -69,7 +69,7 @@ func (g *devCluster) runNode(ctx context.Context, n *devNode) error {
 	n.running.Store(true)
 	defer n.running.Store(false)
 	if g.bootstrapped.Load() {
-		fmt.Fprintf(g.stdout, "%s runs again.\n", n)
+		fmt.Fprintf(g.stdout, "%s restarted.\n", n)
 	}
 	copyLines(g.stderr, n.name+" | ", output)
 	return cmd.Wait()
@@ -92,10 +92,10 @@ func (g *devCluster) reportExit(ctx context.Context, n *devNode, err error) {
 			alive = append(alive, other)
 		}
 	}
-	fmt.Fprintf(g.stdout, "%s ended: %v; %d of %d go on. It starts again in %s.\n", n, err, len(alive), len(g.nodes),
+	fmt.Fprintf(g.stdout, "%s exited: %v; %d of %d nodes running. Restarting in %s.\n", n, err, len(alive), len(g.nodes),
 		formatDuration(g.RestartAfter))
 	if !g.hasQuorum(len(alive)) {
-		fmt.Fprintln(g.stdout, "That is no majority: requests are refused until there is one again.")
+		fmt.Fprintln(g.stdout, "Quorum lost: requests are rejected until it is restored.")
 		return
 	}
 	if view, err := awaitLeader(ctx, alive[0].ports.url(), n.name); err == nil {

@@ -110,7 +110,7 @@ func TestDev_ListsNodesAndStopsThemOnCtrlC(t *testing.T) {
 			mustContain(t, d.out.String(), "kill -9 "+row[2]+"\n")
 		}
 	}
-	mustContain(t, d.out.String(), "A group of 3 on this machine, data in "+dir+" (kept)")
+	mustContain(t, d.out.String(), "Started a 3-node cluster on this machine, data in "+dir+" (kept)")
 	d.log.await(t, `(?m)^n3 \| .*msg=serving node=n3 size=3 join="127\.0\.0\.1:\d+ 127\.0\.0\.1:\d+ 127\.0\.0\.1:\d+" at_once=true$`)
 	d.signals <- os.Interrupt
 	if code := d.awaitExit(t); code != ExitOK {
@@ -141,8 +141,8 @@ func TestDev_NodeKilled_Restarts(t *testing.T) {
 	d := startDev(t, "ok", "--restart-after", "1ms")
 	d.out.await(t, "Ctrl-C stops everything")
 	d.kill(t, `(?m)^n3 .* (\d+) +voter$`)
-	d.kill(t, `n3 \(PID (\d+)\) runs again\.`)
-	d.out.await(t, `(?s)runs again.*runs again`)
+	d.kill(t, `n3 \(PID (\d+)\) restarted\.`)
+	d.out.await(t, `(?s)restarted.*restarted`)
 	d.signals <- os.Interrupt
 	if code := d.awaitExit(t); code != ExitOK {
 		t.Errorf("exit code %d", code)
@@ -153,10 +153,10 @@ func TestDev_NodeKilled_ReportsLeaderAndQuorum(t *testing.T) {
 	d := startDev(t, "ok", "--restart-after", "1h")
 	d.out.await(t, "Ctrl-C stops everything")
 	pid := d.kill(t, `(?m)^n3 .* (\d+) +voter$`)
-	d.out.await(t, `n3 \(PID `+pid+`\) ended: signal: killed; 2 of 3 go on\. It starts again in 1h\.\n`)
+	d.out.await(t, `n3 \(PID `+pid+`\) exited: signal: killed; 2 of 3 nodes running\. Restarting in 1h\.\n`)
 	d.out.await(t, `n2 is Raft leader\.`)
 	d.kill(t, `(?m)^n1 .* (\d+) +voter$`)
-	d.out.await(t, `n1 .* ended: signal: killed; 1 of 3 go on.*\nThat is no majority`)
+	d.out.await(t, `n1 .* exited: signal: killed; 1 of 3 nodes running.*\nQuorum lost`)
 	d.signals <- os.Interrupt
 	d.awaitExit(t)
 }
@@ -180,7 +180,7 @@ func TestDev_SecondSignal_KillsStuckNodes(t *testing.T) {
 func TestDev_RemovesTemporaryDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	d := startDev(t, "ok", "--nodes", "1")
-	dir := d.out.await(t, `A group of 1 on this machine, data in (\S+) \(removed at the end\)`)[1]
+	dir := d.out.await(t, `Started a 1-node cluster on this machine, data in (\S+) \(removed on exit\)`)[1]
 	d.out.await(t, fmt.Sprintf(rowPattern, "n1", "Raft leader"))
 	d.log.await(t, `node=n1 size=1`)
 	d.signals <- syscall.SIGTERM
@@ -196,7 +196,7 @@ func TestDev_NodeFailsToStart_Exits(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 	d.log.await(t, `n2 \| sidelock serve: the disk is gone`)
-	d.log.await(t, `sidelock dev: n2 \(PID \d+\) ended before the group had formed: exit status 1`)
+	d.log.await(t, `sidelock dev: n2 \(PID \d+\) exited before the cluster bootstrapped: exit status 1`)
 }
 
 func TestDev_PortInUse_StartsNothing(t *testing.T) {
@@ -288,7 +288,7 @@ func TestAwaitLeader_IgnoresOldLeader(t *testing.T) {
 	defer cancel()
 	view, err := awaitLeader(ctx, server.URL, "n1")
 	if err != nil || view.RaftLeader.Name != "n3" || describeRole(view, "n3") != "Raft leader" ||
-		describeRole(view, "n9") != "not in the group" {
+		describeRole(view, "n9") != "not in the cluster" {
 		t.Errorf("%+v, %v", view, err)
 	}
 }

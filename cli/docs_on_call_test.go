@@ -193,15 +193,15 @@ func TestOnCallPage_DocumentsEveryFatalError(t *testing.T) {
 		t.Errorf("only %d messages were found in the source", found)
 	}
 	for phrase, err := range map[string]error{
-		"this node's data cannot be trusted. Way out:": &store.CorruptError{File: "f"},
-		"cannot map files into memory":                 &store.DiskError{File: "f", Err: store.ErrNoMap},
-		"could not be written":                         &store.DiskError{File: "f", Err: syscall.ENOSPC},
-		"a write that failed is never tried again":     &store.DiskError{File: "f", Err: syscall.ENOSPC},
-		"could not be read":                            &store.DiskError{File: "f", Read: true, Err: syscall.EIO},
-		"has not come back for 30s: the disk hangs":    &store.StallError{File: "f", What: "a write"},
-		"this node promised to found a group of":       &bootstrap.ConflictError{},
-		"its data directory has forgotten the promise": &bootstrap.LostPromiseError{},
-		"run the release of sidelock that wrote it":    &store.FormatError{File: "f"},
+		"this node's data cannot be trusted. To fix:":      &store.CorruptError{File: "f"},
+		"does not support mmap":                            &store.DiskError{File: "f", Err: store.ErrNoMap},
+		"could not be written":                             &store.DiskError{File: "f", Err: syscall.ENOSPC},
+		"a failed write is never retried":                  &store.DiskError{File: "f", Err: syscall.ENOSPC},
+		"could not be read":                                &store.DiskError{File: "f", Read: true, Err: syscall.EIO},
+		"has not completed after 30s: the disk is stalled": &store.StallError{File: "f", What: "a write"},
+		"promised to bootstrap a cluster of":               &bootstrap.ConflictError{},
+		"promise is missing from its data directory":       &bootstrap.LostPromiseError{},
+		"run the release of sidelock that wrote it":        &store.FormatError{File: "f"},
 	} {
 		if !strings.Contains(err.Error(), phrase) {
 			t.Errorf("%q is no word of %T: %v", phrase, err, err)
@@ -217,7 +217,7 @@ func fatalErrorFormats(t *testing.T, n ast.Node) (formats []string) {
 	var ends []ast.Expr
 	switch n := n.(type) {
 	case *ast.CallExpr:
-		if s, ok := n.Fun.(*ast.SelectorExpr); ok && 
+		if s, ok := n.Fun.(*ast.SelectorExpr); ok &&
 			slices.Contains([]string{"Fatal", "Stop", "stop", "stopWithError", "fail", "report"}, s.Sel.Name) {
 			ends = n.Args
 		}

@@ -12,8 +12,9 @@ import (
 // doctorCommand implements `sidelock doctor`. It takes the same settings as serve.
 type doctorCommand struct{ serveCommand }
 
-const doctorHelp = `Find what keeps a sidecar from starting or joining: configuration, disk, ports,
-certificates, peers. Run it with the flags, variables and file of serve.`
+const doctorHelp = `Diagnose why a sidecar cannot start or join. Checks the configuration, disk,
+ports, certificates and peers. Run it with the same flags, environment variables
+and configuration file as serve.`
 
 // Run prints a line for each finding. It returns an error if any check failed.
 func (v *doctorCommand) Run(ctx context.Context, c *invocation) error {
@@ -22,11 +23,11 @@ func (v *doctorCommand) Run(ctx context.Context, c *invocation) error {
 		count[f.Severity]++
 		printFinding(c.out, f)
 	})
-	c.out.line("\n%s, %s, %d in order", plural(count[doctor.Fail], "failure"), plural(count[doctor.Warn], "warning"),
+	c.out.line("\n%s, %s, %d passed", plural(count[doctor.Fail], "failure"), plural(count[doctor.Warn], "warning"),
 		count[doctor.OK])
 	switch {
 	case ctx.Err() != nil:
-		return &exitError{code: ExitFailed, text: "interrupted: not all checks were made"}
+		return &exitError{code: ExitFailed, text: "interrupted: not all checks were run"}
 	case count[doctor.Fail] > 0:
 		return exitWith(ExitFailed)
 	}
@@ -46,7 +47,7 @@ func (v *doctorCommand) runChecks(ctx context.Context, c *invocation, add func(d
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			configuration(doctor.Fail, line)
 		}
-		configuration(doctor.Warn, "the other checks are made when the configuration is correct")
+		configuration(doctor.Warn, "remaining checks are skipped until the configuration is valid")
 		return
 	}
 	configuration(doctor.OK, "node "+v.Node+", peers dial "+v.PeerAdvertise+", data in "+v.DataDir)

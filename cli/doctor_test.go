@@ -37,8 +37,8 @@ func TestDoctor_HealthyMachine_PrintsFindings(t *testing.T) {
 			t.Errorf("%q", line)
 		}
 	}
-	mustContain(t, out.stdout, "ok    configuration    node box", "is new: the first start makes a new node there")
-	mustContain(t, lines[len(lines)-1], "0 failures, ", " in order")
+	mustContain(t, out.stdout, "ok    configuration    node box", "is new; a node will be initialized there on first start")
+	mustContain(t, lines[len(lines)-1], "0 failures, ", " passed")
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("it left %v, %v", left, err)
 	}
@@ -69,7 +69,7 @@ func TestDoctor_BadConfiguration_ReportsSameErrorsAsServe(t *testing.T) {
 		t.Errorf("serve reports %d mistakes:\n%s", mistakes, served.stderr)
 	}
 	mustContain(t, out.stdout, "warn  configuration    environment variable SIDELOCK_COLOR is not known",
-		"the other checks are made when the configuration is correct")
+		"remaining checks are skipped until the configuration is valid")
 	if strings.Contains(out.stdout, "port ") {
 		t.Errorf("it looks at ports that may not be meant:\n%s", out.stdout)
 	}
@@ -94,5 +94,5 @@ func TestDoctor_AcceptsServeFlags(t *testing.T) {
 		t.Errorf("exit code %d", out.code)
 	}
 	mustContain(t, out.stdout, "fail  port             --ops-addr "+l.Addr().String()+
-		": another program uses it", "If it is a sidecar, run this with its flags", "1 failure, ")
+		": in use by another process", "If it is a sidecar, rerun this command with its flags", "1 failure, ")
 }

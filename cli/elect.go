@@ -18,13 +18,13 @@ type electCommand struct {
 	holdFlags
 }
 
-const electHelp = `Stand for an election until a signal.
+const electHelp = `Campaign in an election until stopped by a signal.
 
 With CMD: run it while leading, with the fencing token in $FENCING_TOKEN. If the
-leadership is lost, end CMD as run does, and stand by again. When CMD ends by
-itself, resign and exit with its code.
+leadership is lost, terminate CMD as run does and campaign again. When CMD exits
+on its own, resign and exit with its code.
 
-Without CMD: print a line when leading and when that is lost. Resign at the end.`
+Without CMD: print a line when leadership is acquired or lost. Resign on exit.`
 
 // Run campaigns until it receives a signal or the command exits on its own.
 func (e *electCommand) Run(c *invocation) error {
@@ -80,7 +80,7 @@ func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bo
 	case v.lost == nil, v.stopRequested: // do not restart the command after SIGINT or SIGTERM
 		return true, exitWith(v.status.code)
 	case v.started:
-		h.progress.print("%s %s; standing for %s again", h.command.name(), v.status.describe(), e.Name)
+		h.progress.print("%s %s; campaigning for %s again", h.command.name(), v.status.describe(), e.Name)
 	}
 	return false, nil
 }

@@ -47,7 +47,7 @@ func TestElect_PrintsTransitionsAndResignsOnSignal(t *testing.T) {
 		t.Errorf("%v", h.form)
 	}
 	h.send(`{"event":"standby","position":1,"lease":%q}`, h.lease)
-	p.log.await(t, `sidelock elect: waiting for election boss, number 1 in line, web-0 has led for 1m\n`)
+	p.log.await(t, `sidelock elect: waiting for election boss, queue position 1, web-0 has led for 1m\n`)
 	if asked := s.requests(); slices.Contains(asked, "GET /v1/locks/boss") {
 		t.Errorf("asked for a lock: %q", asked)
 	}
@@ -90,8 +90,8 @@ func TestElect_LostThenReelected_RestartsCommand(t *testing.T) {
 	}
 	h.grantLeadership(18, longTTL, longTTL)
 	p.out.await(t, "leading boss with 18\n")
-	p.log.await(t, "standing for boss again")
-	mustContain(t, p.log.String(), "leading boss, token 17", "expired", "sh was ended by SIGKILL; standing for boss again")
+	p.log.await(t, "campaigning for boss again")
+	mustContain(t, p.log.String(), "leading boss, token 17", "expired", "sh was terminated by SIGKILL; campaigning for boss again")
 }
 
 func TestElect_CommandExits_Resigns(t *testing.T) {

@@ -20,11 +20,11 @@ import (
 // electorCommand implements `sidelock kubernetes-elector`. It accepts the flags of the leader-elector image.
 type electorCommand struct {
 	Election          string        `flag:"election" required:"" placeholder:"NAME" help:"Name of the election."`
-	ElectionNamespace string        `flag:"election-namespace" placeholder:"NAME" default:"default" help:"First part of the name in sidelock, which is NAMESPACE.NAME."`
+	ElectionNamespace string        `flag:"election-namespace" placeholder:"NAME" default:"default" help:"Prefix of the election's name in sidelock, which is NAMESPACE.NAME."`
 	ID                string        `flag:"id" placeholder:"TEXT" help:"Name of this candidate, unique in the election. Default: the host name."`
-	HTTP              string        `flag:"http" placeholder:"HOST:PORT" help:"Address at which applications ask for the leader, such as 0.0.0.0:4040. Default: none."`
+	HTTP              string        `flag:"http" placeholder:"HOST:PORT" help:"Address on which to serve the leader's name, such as 0.0.0.0:4040. Default: none."`
 	TTL               time.Duration `flag:"ttl" placeholder:"TIME" default:"10s" help:"Time until others can take over if this machine fails."`
-	Poll              time.Duration `flag:"poll" placeholder:"TIME" help:"Longest time between two requests of an application. Default and maximum: half of the TTL."`
+	Poll              time.Duration `flag:"poll" placeholder:"TIME" help:"Longest interval at which an application polls. Default and maximum: half of the TTL."`
 	clientFlags
 
 	// These flags configure the Kubernetes API client in the original image. They are accepted and ignored, because
@@ -33,9 +33,9 @@ type electorCommand struct {
 	Kubectls bool     `flag:"use-cluster-credentials,alsologtostderr,insecure-skip-tls-verify,logtostderr,match-server-version" hidden:"" help:"Ignored."`
 }
 
-const electorHelp = `Stand for an election, and answer GET / with {"name":"ID"} of the leader, as the
-retired leader-elector sidecar of Kubernetes does. The name is "" if there is no
-leader, or if another one is possible before the next request.`
+const electorHelp = `Campaign in an election and respond to GET / with the leader's {"name":"ID"},
+like the retired Kubernetes leader-elector sidecar. The name is "" if there is
+no leader, or if the leader could change before the next poll.`
 
 // Run campaigns until it receives a signal.
 func (e *electorCommand) Run(ctx context.Context, c *invocation) error {
@@ -69,7 +69,7 @@ func (e *electorCommand) serveLeader(ctx context.Context, cand *candidate.Candid
 	server.WriteTimeout = electorWriteTimeout // responses are small; only a client that is not reading takes longer
 	defer server.Close()
 	if l != nil {
-		m.print("answering at %s; applications must ask at least every %s", l.Addr(), e.Poll)
+		m.print("listening on %s; applications must poll at least every %s", l.Addr(), e.Poll)
 		go func() { _ = server.Serve(l) }() // returns on Close
 	}
 	<-ctx.Done()
@@ -88,7 +88,7 @@ func (e *electorCommand) check(c *invocation) error {
 		e.Poll = e.TTL / 2
 	}
 	if e.Poll < 0 || e.Poll > e.TTL/2 {
-		return c.flagError("poll", "%s is not within 0s and half of the TTL, %s: raise --ttl", e.Poll, e.TTL/2)
+		return c.flagError("poll", "%s is not between 0s and half of the TTL, %s: raise --ttl", e.Poll, e.TTL/2)
 	}
 	if e.ID == "" {
 		host, err := c.host.hostname()
@@ -98,7 +98,7 @@ func (e *electorCommand) check(c *invocation) error {
 		e.ID = host
 	}
 	if len(e.ID) > lease.MaxOwnerLen || e.ID != sanitize(e.ID) {
-		return c.flagError("id", "is more than %d bytes, or not all printable", lease.MaxOwnerLen)
+		return c.flagError("id", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func resignWithNotice(cand *candidate.Candidate, notice time.Duration) error {
 	err := cand.Release(ctx, notice)
 	<-noticeTimer.C
 	if err != nil {
-		return errors.New(errorText(err) + "; others can lead when the TTL is over")
+		return errors.New(errorText(err) + "; another candidate can take over when the TTL expires")
 	}
 	return nil
 }

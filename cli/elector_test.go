@@ -80,7 +80,7 @@ func TestElector_AcceptsLeaderElectorFlags(t *testing.T) {
 	p := startSidelock(t, s, "kubernetes-elector", "--id=first", "--election=example", "--id=web-0", "--http=127.0.0.1:0",
 		"--election-namespace=kube-system", "--use-cluster-credentials", "--logtostderr=true", "--v=4",
 		"--kubeconfig", "/x", "--namespace=default")
-	p.log.await(t, `answering at 127.0.0.1:\d+`)
+	p.log.await(t, `listening on 127.0.0.1:\d+`)
 }
 
 func TestElector_SIGTERM_ReportsNoLeaderThenResigns(t *testing.T) {
@@ -89,7 +89,7 @@ func TestElector_SIGTERM_ReportsNoLeaderThenResigns(t *testing.T) {
 	s.on("POST /v1/elections/default.example", 200, exampleLed)
 	s.on("PUT /v1/elections/default.example", 200, exampleLed)
 	p := startSidelock(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0", "--ttl=2s")
-	url := "http://" + p.log.await(t, `answering at (127\.0\.0\.1:\d+)`)[1]
+	url := "http://" + p.log.await(t, `listening on (127\.0\.0\.1:\d+)`)[1]
 	for name := ""; name != `{"name":"web-0"}`; {
 		_, name = doRequest(t, "GET", url)
 	}
@@ -113,7 +113,7 @@ func TestElector_InvalidFlags_IsUsageError(t *testing.T) {
 	}{
 		{nil, `required flag(s) "election" not set`},
 		{[]string{"--election=a/b"}, "--election: "},
-		{[]string{"--election=a", "--poll=6s"}, "--poll: 6s is not within 0s and half of the TTL, 5s: raise --ttl"},
+		{[]string{"--election=a", "--poll=6s"}, "--poll: 6s is not between 0s and half of the TTL, 5s: raise --ttl"},
 		{[]string{"--election=a", "--http=4040"}, "--http: "},
 		{[]string{"--election=a", "--id=a\nb"}, "--id: "},
 	} {
@@ -137,7 +137,7 @@ func TestElector_ManyIdleConnections_AreBounded(t *testing.T) {
 	s.on("POST /v1/elections/default.example", 200, exampleLed)
 	s.on("PUT /v1/elections/default.example", 200, exampleLed)
 	p := startSidelock(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0")
-	addr := p.log.await(t, `answering at (127\.0\.0\.1:\d+)`)[1]
+	addr := p.log.await(t, `listening on (127\.0\.0\.1:\d+)`)[1]
 	for range httpapi.MaxOpsConnections + 1 {
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
@@ -145,7 +145,7 @@ func TestElector_ManyIdleConnections_AreBounded(t *testing.T) {
 		}
 		defer c.Close()
 	}
-	p.log.await(t, "clients have too many connections open")
+	p.log.await(t, "too many client connections")
 	if response, _ := doRequest(t, "GET", "http://"+addr); response.StatusCode != http.StatusOK {
 		t.Errorf("the next client gets %d", response.StatusCode)
 	}

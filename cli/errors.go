@@ -57,7 +57,7 @@ func (c *invocation) checkName(flag, name string) error {
 // checkArgument returns an error if a positional argument is not a valid name.
 func checkArgument(name string) error {
 	if err := lease.ValidateName(name); err != nil {
-		return usageError(fmt.Sprintf("%q is not a name: %s", name, err.Detail))
+		return usageError(fmt.Sprintf("%q is not a valid name: %s", name, err.Detail))
 	}
 	return nil
 }
@@ -155,22 +155,22 @@ func (c *invocation) advise(err error) string {
 	unavailable := errors.Is(err, client.ErrUnavailable)
 	switch {
 	case errorCode(err) == api.Unauthenticated:
-		return "name the file of a key with --api-key-file (also for a `sidelock run` around this command), or set $" +
+		return "pass a key file with --api-key-file (also to any enclosing `sidelock run`), or set $" +
 			apiKeyVar
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return ""
 	case errors.Is(err, client.ErrNotSidelock):
 		return "check --server, which is " + c.server
 	case unavailable && responded:
-		return "`sidelock status` shows what is wrong with the group"
+		return "`sidelock status` shows what is wrong with the cluster"
 	case untrusted:
-		return "name the file of the authority with --api-ca"
+		return "pass the CA certificate file with --api-ca"
 	case unavailable && !dialFailed(err) && errors.As(err, new(waitTimeoutError)):
-		return "`sidelock status` shows whether the sidecar hangs or the group has no Raft leader"
+		return "`sidelock status` shows whether the sidecar is hung or the cluster has no Raft leader"
 	case unavailable && !dialFailed(err): // possibly the wrong port: a TLS peer port just closes the connection
-		return "look at the log of the sidecar, and check --server, which is " + c.server
+		return "see the sidecar's log, and check --server, which is " + c.server
 	case unavailable && c.serverIsLocal() && (errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)):
-		return "no sidecar runs at " + c.server + ": read the end of its log, start it (`sidelock serve --help`), or " +
+		return "no sidecar is running at " + c.server + ": read the end of its log, start it (`sidelock serve --help`), or " +
 			"run `sidelock status` on another machine"
 	case unavailable:
 		return "check --server, which is " + c.server

@@ -29,17 +29,17 @@ func TestAdvise_SuggestsStartingSidecarOnlyIfLocalAndDown(t *testing.T) {
 	const steps = ": read the end of its log, start it (`sidelock serve --help`), or run `sidelock status` on another machine"
 	for server, where := range map[string]string{defaultServer: "at " + defaultServer, "http://127.0.0.1:15625": "at http://127.0.0.1:15625",
 		"https://[::1]:5625": "at https://[::1]:5625", "unix:///run/s": "at unix:///run/s"} {
-		if got, want := advise(refused, server), "no sidecar runs "+where+steps; got != want {
+		if got, want := advise(refused, server), "no sidecar is running "+where+steps; got != want {
 			t.Errorf("%s: got %q, want %q", server, got, want)
 		}
 	}
 	mustContain(t, advise(refused, "http://x"), "check --server, which is http://x")
 	hangs := advise(fmt.Errorf("%w: %w", client.ErrUnavailable, os.ErrDeadlineExceeded), "http://x")
-	mustContain(t, hangs, "look at the log of the sidecar", "check --server, which is http://x")
+	mustContain(t, hangs, "see the sidecar's log", "check --server, which is http://x")
 	mustNotContain(t, hangs, "start the sidecar")
 	s := newFakeSidecar(t)
 	out := invoke(t, nil, "status", "--server", "https"+strings.TrimPrefix(s.URL, "http"))
-	mustContain(t, out.stderr, "does not speak TLS", "begins with http://")
+	mustContain(t, out.stderr, "does not support TLS", "use an http:// address")
 	mustNotContain(t, out.stderr, "start the sidecar")
 }
 
@@ -94,7 +94,7 @@ func TestExplain_NoRaftLeader_GivesOnePieceOfAdvice(t *testing.T) {
 	s.on("GET /v1/cluster", 503,
 		`{"code":"no_leader","title":"No Raft leader","status":503,"detail":"none was found; see GET /v1/cluster"}`)
 	out := invokeOn(t, s, ExitFailed, "members")
-	if want := "sidelock members: GET /v1/cluster: No Raft leader (no_leader); `sidelock status` shows what is wrong with the group\n"; out.stderr != want {
+	if want := "sidelock members: GET /v1/cluster: No Raft leader (no_leader); `sidelock status` shows what is wrong with the cluster\n"; out.stderr != want {
 		t.Errorf("got %q, want %q", out.stderr, want)
 	}
 }

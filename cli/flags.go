@@ -102,13 +102,13 @@ func (v *flagValue) String() string { return fmt.Sprint(v.field) }
 // Set parses text into the field. For a list, each call appends items.
 func (v *flagValue) Set(text string) (err error) {
 	if text == "" {
-		return errors.New("the value is empty: leave it out, or name one")
+		return errors.New("the value is empty: provide a value or omit the setting")
 	}
 	if strings.HasPrefix(text, "--") { // pflag consumes the next flag if the value is missing
 		return fmt.Errorf("the value is missing: %q begins with --", text)
 	}
 	if path := slices.Contains([]string{"DIR", "FILE", "PATH"}, v.Type()); path && strings.ContainsAny(text[:1], `"'`) {
-		return fmt.Errorf("%s begins with a quote: leave the quotes out (`docker run --env-file` keeps them)", text)
+		return fmt.Errorf("%s begins with a quote: remove the quotes (`docker run --env-file` keeps them)", text)
 	}
 	wanted := strings.ReplaceAll(v.Get("enum"), ",", ", ")
 	if wanted != "" && !slices.Contains(strings.Split(wanted, ", "), text) {
@@ -232,7 +232,7 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, 
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%s: it has more than one document: leave out the --- between them", path)
+		return nil, fmt.Errorf("%s: file has more than one document: remove the --- between them", path)
 	}
 	settings := map[string]flagSetting{}
 	for key, value := range keys {

@@ -47,7 +47,7 @@ func TestConfigFile_Mistake_NamesLine(t *testing.T) {
 		{"not YAML", "node: [a\n", "--config: "},
 		{"bad number", "node: a\nvoters: 2.5\n", ":2: \"2.5\" is not a whole number"},
 		{"bad choice", "raft-timing: quick\n", ":1: \"quick\" is not one of fast, lan, wan"},
-		{"bad meaning", "zone: eu\nvoters: 4\n", ":2: 4 voters survive no more failures than 3"},
+		{"bad meaning", "zone: eu\nvoters: 4\n", ":2: 4 voters tolerate no more failures than 3"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			out := invoke(t, nil, "serve", "--config", writeConfigFile(t, c.yaml))

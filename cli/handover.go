@@ -16,11 +16,11 @@ type handoverCommand struct {
 	adminFlags
 }
 
-const handoverHelp = `Let the next candidate of an election lead: the one that has waited longest. The
-leader stops its work first. If it stands again, it is the last in the queue.
+const handoverHelp = `Transfer leadership to the candidate that has waited longest. The leader stops
+its work first. If it campaigns again, it joins the back of the queue.
 
-Like release --force, this needs a sidecar on this machine and its user or root,
-or an API key with admin.`
+Like release --force, this must run on a sidecar's machine as that sidecar's
+user or root, or with an API key that has admin permission.`
 
 // Run force-releases the current leadership and waits until another candidate takes over.
 func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
@@ -33,9 +33,9 @@ func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return err
 	case before.Leader == nil:
-		return fmt.Errorf("nothing was done: nobody leads election %s", h.Name)
+		return fmt.Errorf("nothing was done: election %s has no leader", h.Name)
 	case len(before.Candidates) == 0:
-		return fmt.Errorf("nothing was done: only %s stands for election %s", sanitize(before.Leader.Owner), h.Name)
+		return fmt.Errorf("nothing was done: %s is the only candidate in election %s", sanitize(before.Leader.Owner), h.Name)
 	}
 	released, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token, "handed over to the next candidate",
 		false)
@@ -45,12 +45,12 @@ func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
 	case stale:
 		return fmt.Errorf("nothing was done: the leader of election %s has just changed", h.Name)
 	case unknown:
-		return unknownOutcome("%s; `sidelock show %s` shows who leads", c.explain(err), h.Name)
+		return unknownOutcome("%s; `sidelock show %s` shows the current leader", c.explain(err), h.Name)
 	case err != nil:
 		return err
 	}
 	timeout := released.FreeIn.Duration() + handoverTimeout
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("nobody leads election %s after %s", h.Name,
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("election %s still has no leader after %s", h.Name,
 		formatDuration(timeout)))
 	defer cancel()
 	var after *api.Election
@@ -61,7 +61,7 @@ func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	c.out.line("election %s: %s leads after %s", h.Name, sanitize(after.Leader.Owner), sanitize(released.Owner))
+	c.out.line("election %s: %s took over from %s", h.Name, sanitize(after.Leader.Owner), sanitize(released.Owner))
 	return nil
 }
 

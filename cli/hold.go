@@ -19,9 +19,9 @@ import (
 // holdFlags holds the flags shared by `run` and `elect`.
 type holdFlags struct {
 	TTL       time.Duration `flag:"ttl" placeholder:"TIME" default:"15s" help:"Time until others can take over if this machine fails. CMD survives shorter outages of its sidecar."`
-	Owner     string        `flag:"owner" placeholder:"TEXT" help:"Name that others see. Default: host name and process ID."`
+	Owner     string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name and process ID."`
 	KillAfter time.Duration `flag:"kill-after" placeholder:"TIME" help:"Time from SIGTERM to SIGKILL for CMD. Default: a fifth of the TTL, at most 10s."`
-	OnLost    string        `flag:"on-lost" placeholder:"LINE" help:"Shell command that stops work elsewhere if the lock is lost, before others can have it: 'docker kill NAME' if CMD is docker run."`
+	OnLost    string        `flag:"on-lost" placeholder:"LINE" help:"Shell command that stops work elsewhere if the lock is lost, before others can acquire it: 'docker kill NAME' if CMD is docker run."`
 	clientFlags
 }
 
@@ -31,7 +31,7 @@ func safetyMargin(ttl time.Duration) time.Duration { return max(50*time.Millisec
 // check returns an error if a flag is out of range, and fills in the defaults that depend on other flags.
 func (f *holdFlags) check(c *invocation) error {
 	if len(f.Owner) > lease.MaxOwnerLen || f.Owner != sanitize(f.Owner) {
-		return c.flagError("owner", "is more than %d bytes, or not all printable", lease.MaxOwnerLen)
+		return c.flagError("owner", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
 	if err := checkRange(c, "ttl", f.TTL, lease.MinTTL, lease.MaxTTL); err != nil {
 		return err
@@ -79,8 +79,8 @@ func (f *holdFlags) prepare(c *invocation, kind client.Kind, names []string, o c
 			return nil, err
 		}
 		if f.OnLost == "" && startsRemoteWork(c.command) {
-			h.progress.print("%s starts work in another process, which goes on beside the next holder if the %s is lost. "+
-				"Stop that work with --on-lost, such as 'docker kill NAME'", h.command.name(), kind)
+			h.progress.print("%s starts work in another process, which keeps running alongside the next holder "+
+				"if the %s is lost. Stop that work with --on-lost, such as 'docker kill NAME'", h.command.name(), kind)
 		}
 		h.options.Metadata = map[string]string{commandKey: h.command.name()}
 		h.options.Grace = f.KillAfter + safetyMargin(f.TTL)
@@ -112,7 +112,7 @@ func (h *holdRunner) reportJeopardy(validFor time.Duration, reason string) {
 	if reason != "" {
 		reason = " (" + reason + ")"
 	}
-	h.progress.print("%s is in jeopardy: the sidecar cannot renew it%s; it counts as lost in %s", h, reason,
+	h.progress.print("%s is in jeopardy: the sidecar cannot renew it%s; it will be considered lost in %s", h, reason,
 		formatDuration(validFor))
 }
 
@@ -127,7 +127,7 @@ func (h *holdRunner) reportRecovery(g grant) {
 			left = lease.MaxTTL
 		case left > before:
 			h.progress.recordSuccess()
-			h.progress.print("%s is renewed again", h)
+			h.progress.print("%s is being renewed again", h)
 		}
 		before = left
 		return false
@@ -155,8 +155,8 @@ func (h *holdRunner) checkNestedDeadlock() error {
 			exclusive := orZero(other.Limit) == 1 || h.options.Limit == 0 || h.options.Limit == 1
 			if exclusive && slices.Contains(enclosing, h.grantKey(name, other.Token)) {
 				text := fmt.Sprintf(
-					"%s %s is held by the command that this one was started by (token %d), so each would wait for the other to end; "+
-						"use another name, or leave this %s out", h.kind, name, other.Token, h.c.name)
+					"%s %s is held by an enclosing command (token %d), so waiting for it would deadlock; "+
+						"use another name, or omit this %s", h.kind, name, other.Token, h.c.name)
 				return &exitError{code: ExitUsage, text: text}
 			}
 		}
@@ -188,11 +188,11 @@ func (h *holdRunner) lookup(ctx context.Context, name string) *resourceView {
 func (h *holdRunner) reportWait(ctx context.Context, position int) {
 	if h.options.Round != "" {
 		if latest := h.latestRound(); latest != nil && latest.State == "running" && latest.Name == h.options.Round {
-			h.progress.print("%s works; waiting for the result", ownerHost(latest.Owner))
+			h.progress.print("%s is running this round; waiting for the result", ownerHost(latest.Owner))
 			return
 		}
 	}
-	text := fmt.Sprintf("waiting for %s, number %d in line", h, position)
+	text := fmt.Sprintf("waiting for %s, queue position %d", h, position)
 	if holder := h.describeFirstHolder(ctx); holder != "" {
 		text += ", " + holder
 	}
@@ -305,10 +305,10 @@ func (h *holdRunner) release(g grant, v runResult) {
 	switch err := release(ctx); {
 	case err == nil || lost != nil:
 	case errors.Is(err, client.ErrLost):
-		h.progress.print("%s was lost before it was released: the end of the command may have run without it", h)
+		h.progress.print("%s was lost before it was released: the command may have finished without holding it", h)
 	case timeout > releaseTimeout:
-		h.progress.print("%s: the group was not told that %s ended with exit code %d, and counts it as lost (%s)", h.name(),
-			h.options.Round, v.status.code, errorText(err))
+		h.progress.print("%s: failed to report that %s exited with code %d; the cluster records it as lost (%s)",
+			h.name(), h.options.Round, v.status.code, errorText(err))
 	default:
 		h.progress.print("%s could not be released (%s); it expires within %s", h, errorText(err),
 			formatDuration(h.options.TTL))

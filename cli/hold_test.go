@@ -81,8 +81,8 @@ func TestHold_RenewedAfterFailure_ReportsRecoveryOnce(t *testing.T) {
 		end()
 	})
 	h.progress.out.flush()
-	if got := regexp.MustCompile(`trying again|jeopardy|lock a is renewed again`).FindAllString(log.String(), -1); !slices.Equal(got,
-		[]string{"trying again", "lock a is renewed again", "jeopardy", "lock a is renewed again"}) {
+	if got := regexp.MustCompile(`trying again|jeopardy|lock a is being renewed again`).FindAllString(log.String(), -1); !slices.Equal(got,
+		[]string{"trying again", "lock a is being renewed again", "jeopardy", "lock a is being renewed again"}) {
 		t.Errorf("%q", log.String())
 	}
 }
@@ -106,9 +106,9 @@ func TestWait_OnTerminal_ShowsProgress(t *testing.T) {
 	}()
 	stream := s.nextStream(t)
 	stream.send(`{"event":"queued","position":2,"lease":%q}`, stream.lease)
-	log.await(t, "number 2 in line")
+	log.await(t, "queue position 2")
 	stream.send(`{"event":"queued","position":1,"lease":%q}`, stream.lease)
-	log.await(t, "number 1 in line")
+	log.await(t, "queue position 1")
 	cancel()
 	<-done
 }

@@ -18,8 +18,8 @@ import (
 // listCommand implements `sidelock locks` and `sidelock elections`.
 type listCommand struct {
 	kind   client.Kind
-	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Only names with this prefix."`
-	All    bool   `flag:"all" help:"Also free names that have a history."`
+	Prefix string `flag:"prefix" placeholder:"TEXT" help:"List only names with this prefix."`
+	All    bool   `flag:"all" help:"Include free names that have a history."`
 	readFlags
 }
 
@@ -46,7 +46,7 @@ func (l *listCommand) Run(ctx context.Context, c *invocation) error {
 		printResources(c.out, views)
 		printSummaries(c.out, views)
 	case l.Prefix != "":
-		c.out.line("no %ss in use that begin with %q", l.kind, l.Prefix)
+		c.out.line("no %ss in use with prefix %q", l.kind, l.Prefix)
 	default:
 		c.out.line("no %ss in use", l.kind)
 	}
@@ -102,8 +102,8 @@ func describeHolder(kind client.Kind, h api.Holder) string {
 	owner, heldFor := h.Owner+formatMetadata(h.Metadata), formatDuration(h.HeldFor.Duration())
 	switch {
 	case h.Ended != "":
-		return fmt.Sprintf("still taken for %s after a forced release of %s (token %d)", formatDuration(h.ExpiresIn.Duration()),
-			owner, h.Token)
+		return fmt.Sprintf("unavailable for another %s after a forced release of %s (token %d)",
+			formatDuration(h.ExpiresIn.Duration()), owner, h.Token)
 	case kind == client.KindElection:
 		return fmt.Sprintf("%s has led for %s", owner, heldFor)
 	}

@@ -29,7 +29,7 @@ func (m *membersCommand) Run(ctx context.Context, c *invocation) error {
 		return nil
 	}
 	if len(cluster.Members) == 0 {
-		c.out.line("no members are known here: the group has not formed yet, or this sidecar is not of it")
+		c.out.line("no known members: the cluster has not formed yet, or this node has not joined it")
 		return nil
 	}
 	rows := [][]string{{"NAME", "ID", "ROLE", "ZONE", "HEALTHY", "LAST CONTACT", "VERSION", "ADDRESS"}}

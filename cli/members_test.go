@@ -39,7 +39,7 @@ func TestMembers_SortedByRole(t *testing.T) {
 	}
 	s.on("GET /v1/cluster", 200,
 		`{"id":null,"members":[],"raft_leader":null,"term":0,"commit_index":0,"applied_index":0,"failure_tolerance":-1,"feature_level":0}`)
-	mustContain(t, invokeOn(t, s, ExitOK, "members").stdout, "no members are known here")
+	mustContain(t, invokeOn(t, s, ExitOK, "members").stdout, "no known members")
 }
 
 // fakeCluster serves the cluster endpoints on an admin socket in a data directory.
@@ -107,10 +107,10 @@ func TestRemove_NameMustMatchExactlyOneMember(t *testing.T) {
 		if out.code != ExitOK || !slices.Equal(g.removed, []string{"n_cccc"}) {
 			t.Fatalf("exit code %d, removed %v: %s", out.code, g.removed, out.stderr)
 		}
-		mustContain(t, out.stdout, "n3 (n_cccc) is out of the group.", "While its sidecar runs, it is an agent")
+		mustContain(t, out.stdout, "n3 (n_cccc) was removed from the cluster.", "If still running, it is now an agent")
 	}
 	g := newFakeCluster(t, voterOne, voterTwo, voterDown, duplicateNameMember)
-	for word, says := range map[string]string{"n3": "2 members called n3", "n9": "0 members called n9", "a/b": `"a/b" is not a name`} {
+	for word, says := range map[string]string{"n3": "2 members named n3", "n9": "0 members named n9", "a/b": `"a/b" is not a valid name`} {
 		out := g.remove(t, word)
 		if out.code == ExitOK || len(g.removed) > 0 {
 			t.Errorf("%s: exit code %d, removed %v", word, out.code, g.removed)

@@ -29,7 +29,7 @@ func TestCommand_ResponseLost_DoesNotDenyTheChange(t *testing.T) {
 		// Nothing would stop a delayed copy of this write, so there must not be a second one.
 		{"value set --lock a x", "value_changed", 1, ExitUnknown, "check the value"},
 		{"release a --force --token 5 --reason test --immediate", "stale_token", 2, ExitUnknown, "a response was lost"},
-		{"handover a", "stale_token", 2, ExitOK, "web-1 leads after web-0"},
+		{"handover a", "stale_token", 2, ExitOK, "web-1 took over from web-0"},
 	} {
 		t.Run(c.command, func(t *testing.T) {
 			t.Parallel()

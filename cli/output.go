@@ -23,7 +23,7 @@ import (
 
 // outputFlag is the --output flag of the commands that can print JSON.
 type outputFlag struct {
-	Output string `flag:"output" placeholder:"FORMAT" enum:"text,json" default:"text" help:"Format of the output: text or json."`
+	Output string `flag:"output" placeholder:"FORMAT" enum:"text,json" default:"text" help:"Output format: text or json."`
 }
 
 func (o *outputFlag) json() bool { return o.Output == "json" }
@@ -230,9 +230,9 @@ func (m *progressReporter) reportFailure(err error) {
 	case deadline == "":
 		m.print("%s; trying again", m.c.explain(err))
 	case kind.code == api.NoQuorum, kind.code == api.NoLeader:
-		m.print("no majority: waits until %s", deadline)
+		m.print("no quorum; waiting until %s", deadline)
 	default:
-		m.print("%s; waits until %s", errorText(err), deadline)
+		m.print("%s; waiting until %s", errorText(err), deadline)
 	}
 	if absent && m.giveUp != nil {
 		m.giveUp(err)
@@ -250,7 +250,7 @@ func (m *progressReporter) recordSuccess() {
 // confirm prompts the user at the terminal and returns nil if the reply is one of accept.
 func (c *invocation) confirm(ctx context.Context, question string, accept ...string) error {
 	errNoTerminal := &exitError{code: ExitUsage,
-		text: "nothing was done: nobody can be asked here. Run it on a terminal, or say --yes"}
+		text: "nothing was done: cannot prompt for confirmation; run it in a terminal, or pass --yes"}
 	if c.stdin == nil || !c.host.isTerminal(c.stdin) {
 		return errNoTerminal
 	}

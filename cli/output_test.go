@@ -88,7 +88,7 @@ func TestList_Empty_PrintsMessage(t *testing.T) {
 	s.on("GET /v1/locks", 200, `{"locks":[],"next":null}`)
 	s.on("GET /v1/elections", 200, `{"elections":[],"next":null}`)
 	wantText(t, invokeOn(t, s, ExitOK, "locks").stdout, "no locks in use")
-	wantText(t, invokeOn(t, s, ExitOK, "elections", "--prefix", "a.").stdout, `no elections in use that begin with "a."`)
+	wantText(t, invokeOn(t, s, ExitOK, "elections", "--prefix", "a.").stdout, `no elections in use with prefix "a."`)
 }
 
 func TestElections_PrintsTable(t *testing.T) {
@@ -130,12 +130,12 @@ func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 	s.on("GET /v1/locks/report", 200, reportInLockDelay)
 	s.on("GET /v1/locks/report/history", 200, bossHistory)
 	wantText(t, invokeOn(t, s, ExitOK, "show", "report").stdout, `
-		lock report is not held, but its place is still taken
+		lock report is not held, but not yet available
 
 		HOLDER  TOKEN  SINCE                FOR  TIME LEFT       RENEWED  VIA
 		n1      9      2026-01-05 03:12:05  2s   9m59s (forced)  -        n2
 
-		nothing is remembered of what happened to it
+		no history is available
 	`)
 }
 
@@ -165,7 +165,7 @@ func TestShow_Election_PrintsLeader(t *testing.T) {
 		WAITING  OWNER  WANTS    FOR
 		1        web-1  to lead  3s
 
-		nothing is remembered of what happened to it
+		no history is available
 	`)
 }
 
@@ -312,7 +312,7 @@ func TestCommand_SidecarDown_ExitsWithOne(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
 			out := invokeOn(t, s, ExitFailed, strings.Fields(command)...)
-			mustContain(t, out.stderr, "no sidecar answers", "connection refused")
+			mustContain(t, out.stderr, "sidecar is unreachable", "connection refused")
 		})
 	}
 }
@@ -333,7 +333,7 @@ func TestCommand_SidecarHangs_FailsFast(t *testing.T) {
 			t.Parallel()
 			began := time.Now()
 			out := invoke(t, nil, strings.Fields(command+" --server "+l.Addr().String())...)
-			mustContain(t, out.stderr, l.Addr().String()+" does not answer: it is paused")
+			mustContain(t, out.stderr, l.Addr().String()+" is not responding: it is paused")
 			if took := time.Since(began); out.code != ExitFailed || took > 3*localReadTimeout {
 				t.Errorf("exit code %d after %s", out.code, took)
 			}
@@ -356,19 +356,19 @@ func TestShow_NoQuorum_PrintsLocalState(t *testing.T) {
 		`{"state":"stopped","says":"stopped: no majority","grants":false,"causes":[],"notes":[]}`, 1))
 	began := time.Now()
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n",
-		"web-0", "this is what the sidecar knew last, because the group does not answer: stopped: no majority; `sidelock status` says more")
+		"web-0", "showing the sidecar's last known state because the cluster is unavailable: stopped: no majority; run `sidelock status` for details")
 	if took := time.Since(began); took > 3*stabilizeTimeout {
 		t.Errorf("it took %s", took)
 	}
 	s.onDelayed("GET /v1/locks", nil, "")
 	s.onDelayed("GET /v1/elections", nil, "")
 	s.on("GET /v1/locks?consistency=local&page_size=200", 200, `{"locks":[`+nightlyHeld+`],"next":null}`)
-	mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "web-0", "this is what the sidecar knew last")
+	mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "web-0", "showing the sidecar's last known state")
 
 	// A proxy has no local state.
 	s.on("GET /v1/elections?consistency=local&page_size=200", 503, `{"code":"not_ready","title":"Not ready yet","status":503}`)
 	if got, want := invokeOn(t, s, ExitFailed, "elections").stderr,
-		"sidelock elections: GET /v1/elections: Not ready yet (not_ready); `sidelock status` shows what is wrong with the group\n"; got != want {
+		"sidelock elections: GET /v1/elections: Not ready yet (not_ready); `sidelock status` shows what is wrong with the cluster\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

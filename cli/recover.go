@@ -18,7 +18,7 @@ type recoverCommand struct {
 	DataDir string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar, which must be stopped. Default: as for serve."`
 	Show    bool   `flag:"show" help:"Only show what the directory contains."`
 	Yes     bool   `flag:"yes" help:"Do not ask for confirmation."`
-	Stopped bool   `flag:"other-group-stopped" help:"Recover although another group ran in its place: all its sidecars are stopped."`
+	Stopped bool   `flag:"other-group-stopped" help:"Recover even though another cluster replaced this one. All of its nodes must be stopped."`
 }
 
 // errShowOnly aborts the recovery once `sidelock recover --show` has described the directory.
@@ -40,22 +40,22 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 		c.printRecoverySource(s)
 		switch {
 		case v.Show && s.Err != nil:
-			c.out.line("\n`sidelock recover` would refuse this directory: %v", s.Err)
+			c.out.line("\n`sidelock recover` would reject this directory: %v", s.Err)
 			return errShowOnly
 		case v.Show:
 			return errShowOnly
 		case s.Err != nil:
 			return s.Err
 		case s.OtherCluster != "" && !v.Stopped:
-			return fmt.Errorf("nothing was done: another group, cluster %s, runs in the place of this one, and both would grant "+
-				"the same locks. To join that group, move %s away and start the sidecar again. To continue with this "+
-				"directory instead, stop all sidecars of that group, and add --other-group-stopped", s.OtherCluster, s.Dir)
+			return fmt.Errorf("nothing was done: cluster %s has replaced this one, and both would grant "+
+				"the same locks. To join that cluster, move %s away and start the sidecar again. To continue with this "+
+				"directory instead, stop all nodes of that cluster and add --other-group-stopped", s.OtherCluster, s.Dir)
 		}
 		c.out.line(recoveryWarning, s.ClusterID)
 		if v.Yes {
 			return nil
 		}
-		return c.confirm(ctx, "\nType the cluster's ID, or yes, to go on; anything else stops: ", "yes", s.ClusterID)
+		return c.confirm(ctx, "\nType the cluster ID or yes to continue; anything else aborts: ", "yes", s.ClusterID)
 	})
 	switch {
 	case errors.Is(err, errShowOnly):
@@ -63,7 +63,7 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return err
 	}
-	c.out.line("\nRecovered: this directory is a group of one now, cluster %s, in place of %s. Every fencing token "+
+	c.out.line("\nRecovered: this directory is now single-node cluster %s, which replaces %s. Every fencing token "+
 		"from now on is above %d.\nNext: start its sidecar as before. Then move the data directories of the other members "+
 		"away, and start those with --cluster-state existing: they join as new members.",
 		result.ClusterID, result.Replaced, result.Token)
@@ -74,7 +74,7 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 }
 
 func (c *invocation) printRecoverySource(s raftnode.RecoverySource) {
-	written := "when it was written is not known"
+	written := "write time unknown"
 	if !s.Written.IsZero() {
 		now := time.Now()
 		written = fmt.Sprintf("written %s (%s)", c.formatTime(s.Written, now), formatAgo(now.Sub(s.Written)))
@@ -99,18 +99,18 @@ func (c *invocation) printRecoverySource(s raftnode.RecoverySource) {
 	}
 	c.out.table(members)
 	if s.Unfinished {
-		c.out.line("\nA recovery of this directory was begun and not finished; it will be taken up where it stopped.")
+		c.out.line("\nAn earlier recovery of this directory was interrupted; it will be resumed.")
 	}
 }
 
 // recoveryWarning is shown before a recovery. It is a format string that takes the cluster ID.
 const recoveryWarning = `
-Of all survivors recover one: that with the highest term of its last entry, and among equals the
-highest index. It knows most. "sidelock recover --show" on the others' machines tells what they have.
+Recover only the most up-to-date surviving node: the one whose last entry has the highest term, and
+then the highest index. Run "sidelock recover --show" on the other machines to compare.
 
-WARNING: This makes the directory a group of its own. Cluster %s is no more, and there is no way back.
-  - What the lost members had acknowledged, and this one never heard of, is gone: somebody may hold a
-    lock that is granted again. Only fencing tokens, which go on rising, protect what it guards.
-  - All other members must be stopped, and never be started on their old data again: they could grant
+WARNING: This turns the directory into a new cluster that replaces %s. It cannot be undone.
+  - Committed writes that never reached this node are lost, so a lock that is still held may be granted
+    again. Only fencing tokens, which keep increasing, protect the resource that it guards.
+  - All other members must be stopped and never restarted with their old data: they could grant
     the same locks. Move their data directories away, and start them with --cluster-state existing:
-    they come back as new members.`
+    they rejoin as new members.`

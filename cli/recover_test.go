@@ -78,8 +78,8 @@ func TestRecover_PrintsLogPositionAndWarning(t *testing.T) {
 	mustContain(t, r.stdout, "/var/lib/sidelock", "term 7, index 914, written 2026-01-05 03:12:05",
 		"cluster         cluster-a", "which has replaced cluster-z",
 		"3 leases, 1 held lock, 2 led elections, 0 waiters; last fencing token 48", "this one  voter  -", "web-1     voter  10.0.0.2:5626  n_b", "-         spare  -",
-		"highest term", "WARNING:", "never be started on their old data again",
-		"cluster cluster-b, in place of cluster-a. Every fencing token from now on is above 4711.", "Next: start its sidecar",
+		"highest term", "WARNING:", "never restarted with their old data",
+		"cluster cluster-b, which replaces cluster-a. Every fencing token from now on is above 4711.", "Next: start its sidecar",
 		"start those with --cluster-state existing: they join as new members.\n")
 }
 
@@ -138,7 +138,7 @@ func TestRecover_SplitBrainRisk_RequiresOverride(t *testing.T) {
 	s := survivorOfThree
 	s.OtherCluster = "cluster-n"
 	r := recoverFrom(t, s, false, "", "--yes")
-	if r.proceeded || r.code != ExitFailed || !strings.Contains(r.stderr, "cluster-n, runs in the place of this one") {
+	if r.proceeded || r.code != ExitFailed || !strings.Contains(r.stderr, "cluster-n has replaced this one") {
 		t.Errorf("without --other-group-stopped: %+v", r)
 	}
 	if r = recoverFrom(t, s, false, "", "--yes", "--other-group-stopped"); !r.proceeded || r.code != ExitOK {

@@ -16,13 +16,13 @@ import (
 // clients.
 type releaseCommand struct {
 	Name      string
-	Force     bool   `flag:"force" required:"" help:"Needed, because this ends the grants of other clients. Release your own with its lease ID through the API."`
-	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"What NAME is: lock or election."`
-	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Needed with NAME. Without it, only show the holders."`
-	Reason    string `flag:"reason" placeholder:"TEXT" help:"Why the grant is ended. The holder is told, and the history shows it. Without it, only show the holders."`
-	Immediate bool   `flag:"immediate" help:"Free the lock at once. Unsafe, unless the holder is certainly dead."`
-	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Instead of NAME: end the grants of all names with this prefix."`
-	Owner     string `flag:"owner" placeholder:"OWNER" help:"Instead of NAME: end the grants of this owner, or of all processes of this host."`
+	Force     bool   `flag:"force" required:"" help:"Required, because this revokes the grants of other clients. To release your own, use the API with your lease ID."`
+	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"Kind of resource: lock or election."`
+	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, only show the holders."`
+	Reason    string `flag:"reason" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Without it, only show the holders."`
+	Immediate bool   `flag:"immediate" help:"Free the lock immediately. Unsafe unless the holder is known to be dead."`
+	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Instead of NAME: revoke the grants of all names with this prefix."`
+	Owner     string `flag:"owner" placeholder:"OWNER" help:"Instead of NAME: revoke the grants of this owner, or of all processes of this host."`
 
 	adminFlags
 }
@@ -31,10 +31,10 @@ type releaseCommand struct {
 // them.
 func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 	if !l.Force {
-		return c.flagError("force", "is needed, because this ends the grants of other clients")
+		return c.flagError("force", "is required, because this revokes the grants of other clients")
 	}
 	if many := l.Prefix != "" || l.Owner != ""; many == (l.Name != "") || many && l.Token != 0 {
-		return usageError("write either NAME, with its --token, or --prefix or --owner for many")
+		return usageError("specify either NAME, with its --token, or --prefix or --owner to select several grants")
 	}
 	cl, err := l.adminClient(ctx, c)
 	if err != nil {
@@ -52,21 +52,22 @@ func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 	released, longest, err := l.releaseAll(ctx, cl, grants)
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, client.ErrStaleToken):
-		return unknownOutcome("no selected grant is active any more; this command ended %d of %d, and possibly "+
+		return unknownOutcome("no selected grant is active any more; this command revoked %d of %d, and possibly "+
 			"more, because a response was lost", released, len(grants))
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return unknownOutcome("%d of %d grants were ended, then: %s; repeat the command", released, len(grants), c.explain(err))
+		return unknownOutcome("%d of %d grants were revoked before an error: %s; repeat the command", released, len(grants),
+			c.explain(err))
 	case err != nil:
-		return fmt.Errorf("%d of %d grants were ended, then: %w; repeat the command", released, len(grants), err)
+		return fmt.Errorf("%d of %d grants were revoked before an error: %w; repeat the command", released, len(grants), err)
 	case released == 0:
 		return l.noSuchGrant()
 	case longest == 0:
-		c.out.line("ended %s; free now", plural(released, "grant"))
+		c.out.line("revoked %s; free now", plural(released, "grant"))
 		return nil
 	case l.Name != "":
 		c.out.line("%s, repeat with `--immediate`.", stopAdvice(grants[0].Holder))
 	}
-	c.out.line("ended %s; free when the holder releases it, in %s at the latest", plural(released, "grant"),
+	c.out.line("revoked %s; free when the holder releases it, in %s at the latest", plural(released, "grant"),
 		formatDuration(longest.Duration()))
 	return nil
 }
@@ -125,13 +126,13 @@ func stopAdvice(h api.Holder) string {
 	process := processOwnerPattern.FindStringSubmatch(h.Owner)
 	switch command := h.Metadata[commandKey]; {
 	case command != "":
-		return fmt.Sprintf("sidelock is ending %s of %s: wait. Do not kill sidelock, or the job goes on beside the "+
-			"next one. If its machine is certainly dead", sanitize(command), sanitize(h.Owner))
+		return fmt.Sprintf("sidelock is terminating %s of %s; wait for it. Do not kill sidelock, or the job will "+
+			"overlap with the next one. If its machine is certainly dead", sanitize(command), sanitize(h.Owner))
 	case process != nil && process[2] != "1": // kill has no effect on a container's PID 1
-		return fmt.Sprintf("The job may still run: on %s, `kill -9 %s`, and end what it has started. If it is certainly dead",
+		return fmt.Sprintf("The job may still be running: on %s, `kill -9 %s` and its child processes. If it is certainly dead",
 			process[1], process[2])
 	}
-	return "The job may still run: stop it. If it is certainly dead"
+	return "The job may still be running: stop it. If it is certainly dead"
 }
 
 // releaseAll force-releases grants concurrently. It returns how many it released and the longest time until one of

@@ -28,7 +28,7 @@ func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
 	mustContain(t, out.stderr, "boss: held by web-0 for 1m (token 48)")
 	s.on("GET /v1/locks/report", 200, reportInLockDelay)
 	out = invokeOn(t, s, ExitUsage, "release", "--force", "report", "--data-dir", dir)
-	mustContain(t, out.stderr, "\n  report: still taken for 9m59s after a forced release of n1 (token 9)",
+	mustContain(t, out.stderr, "\n  report: unavailable for another 9m59s after a forced release of n1 (token 9)",
 		"To release it add: --token 9 --reason")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "idle", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant; `sidelock locks` shows")
@@ -47,7 +47,7 @@ func TestRelease_NoDataDir_QueriesSidecar(t *testing.T) {
 	s.on("DELETE /v1/locks/nightly/holders/42", 200,
 		`{"name":"nightly","state":"forced","owner":"web-0","token":42,"free_in_ms":0}`)
 	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--reason", "stuck")
-	wantText(t, out.stdout, "ended 1 grant; free now")
+	wantText(t, out.stdout, "revoked 1 grant; free now")
 }
 
 func TestRelease_UsesAdminSocket(t *testing.T) {
@@ -57,8 +57,8 @@ func TestRelease_UsesAdminSocket(t *testing.T) {
 	args := []string{"release", "--force", "nightly", "--token", "42", "--reason", "stuck since noon", "--data-dir", dir}
 	out := invokeOn(t, s, ExitOK, args...)
 	wantText(t, out.stdout,
-		"The job may still run: stop it. If it is certainly dead, repeat with `--immediate`.\n"+
-			"ended 1 grant; free when the holder releases it, in 8s at the latest")
+		"The job may still be running: stop it. If it is certainly dead, repeat with `--immediate`.\n"+
+			"revoked 1 grant; free when the holder releases it, in 8s at the latest")
 	invokeOn(t, s, ExitOK, append(args, "--immediate")...)
 	asked := s.requests()
 	mustContain(t, asked[1], "/holders/42?", "reason=stuck")
@@ -73,14 +73,14 @@ func TestRelease_HolderNotListed_ReleasesByToken(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("DELETE /v1/locks/nightly/holders/1042", 200, forcedResponse("web-9", 0))
 	args := []string{"release", "nightly", "--token", "1042", "--reason", "stuck", "--data-dir", dir}
-	wantText(t, invokeOn(t, s, ExitOK, append(args, "--force")...).stdout, "ended 1 grant; free now")
+	wantText(t, invokeOn(t, s, ExitOK, append(args, "--force")...).stdout, "revoked 1 grant; free now")
 	invokeOn(t, s, ExitUsage, append(args, "--force=false")...)
 }
 
 func TestRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
 	for owner, how := range map[string]string{
-		"web-2:30728":              "on web-2, `kill -9 30728`, and end what it has started",
-		"db.example.org:4194304":   "on db.example.org, `kill -9 4194304`, and end what it has started",
+		"web-2:30728":              "on web-2, `kill -9 30728` and its child processes",
+		"db.example.org:4194304":   "on db.example.org, `kill -9 4194304` and its child processes",
 		"web-2:1":                  "stop it", // PID 1 of a container
 		"web-2":                    "stop it",
 		"web-2:0815":               "stop it",
@@ -92,7 +92,7 @@ func TestRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
 		"web-2:12345678901234":     "stop it",
 		"web-2:30728; rm -rf /tmp": "stop it",
 	} {
-		want := "The job may still run: " + how + ". If it is certainly dead"
+		want := "The job may still be running: " + how + ". If it is certainly dead"
 		if got := stopAdvice(api.Holder{Owner: owner, Metadata: map[string]string{"job": "report"}}); got != want {
 			t.Errorf("%s: got %q, want %q", owner, got, want)
 		}
@@ -105,7 +105,7 @@ func TestRelease_HolderIsSidelockRun_DoesNotSuggestKill(t *testing.T) {
 	s.on("GET /v1/locks/nightly", 200, strings.Replace(nightlyHeld, `"job":"report"`, `"command":"job.sh"`, 1))
 	s.on("DELETE /v1/locks/nightly/holders/42", 200, forcedResponse("web-0:30728", 8000))
 	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--reason", "stuck", "--data-dir", dir)
-	mustContain(t, out.stdout, "sidelock is ending job.sh of web-0: wait. Do not kill sidelock, or the job goes on")
+	mustContain(t, out.stdout, "sidelock is terminating job.sh of web-0; wait for it. Do not kill sidelock")
 	mustNotContain(t, out.stdout, "kill -9")
 }
 
@@ -178,10 +178,10 @@ func TestRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
 		}
 	}
 	out = invokeOn(t, s, ExitOK, append(selected, "--reason", "leaked")...)
-	wantText(t, out.stdout, "ended 12 grants; free when the holder releases it, in 11s at the latest") // one of the 13 was already gone
+	wantText(t, out.stdout, "revoked 12 grants; free when the holder releases it, in 11s at the latest") // one of the 13 was already gone
 	mustContain(t, strings.Join(s.requests(), "\n"), "prefix=web.", "web.3/holders/103?reason=leaked")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "report", "--reason", "leaked", "--data-dir", dir)
-	mustContain(t, out.stderr, "0 of 1 grants were ended, then: ")
+	mustContain(t, out.stderr, "0 of 1 grants were revoked before an error: ")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "nobody", "--reason", "leaked", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant")
 	for _, wrong := range [][]string{{"--owner", "a"}, {"--force", "--owner", "a", "nightly"}, {"--force", "--prefix", "a", "--token", "7"}, {}} {

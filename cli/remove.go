@@ -16,8 +16,8 @@ type removeCommand struct {
 	adminFlags
 }
 
-const removeHelp = `Take a member that is gone for good out of the group. MEMBER is its name or ID,
-as sidelock members shows them.`
+const removeHelp = `Remove a permanently lost member from the cluster. MEMBER is its name or ID, as
+shown by sidelock members.`
 
 // Run looks up the member and removes it. The cluster rejects a removal that would lose quorum.
 func (v *removeCommand) Run(ctx context.Context, c *invocation) error {
@@ -31,7 +31,7 @@ func (v *removeCommand) Run(ctx context.Context, c *invocation) error {
 	}
 	found := slices.DeleteFunc(cluster.Members, func(m api.Member) bool { return m.ID != v.Name && m.Name != v.Name })
 	if len(found) != 1 {
-		return fmt.Errorf("nothing was done: the group has %s called %s; `sidelock members` shows names and IDs",
+		return fmt.Errorf("nothing was done: the cluster has %s named %s; `sidelock members` shows names and IDs",
 			plural(len(found), "member"), v.Name)
 	}
 	_, err = cl.RemoveMember(ctx, found[0].ID)
@@ -41,7 +41,7 @@ func (v *removeCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return errors.New("nothing was done: " + c.explain(err))
 	}
-	c.out.line("%s (%s) is out of the group. While its sidecar runs, it is an agent. It may return as a member after "+
-		"a minute or a restart: stop it.", sanitize(displayName(found[0].MemberRef)), sanitize(found[0].ID))
+	c.out.line("%s (%s) was removed from the cluster. If still running, it is now an agent and may rejoin after "+
+		"a minute or a restart, so stop it.", sanitize(displayName(found[0].MemberRef)), sanitize(found[0].ID))
 	return nil
 }

@@ -25,10 +25,10 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 		flag = "once-per"
 		times, err := parseSchedule(r.OncePer)
 		if _, parseErr := time.ParseDuration(r.OncePer); parseErr == nil {
-			err = errors.New(r.OncePer + " is a length of time, and the group needs to know which run it is")
+			err = errors.New(r.OncePer + " is a duration, not a cron schedule, so it cannot identify a round")
 		}
 		if err != nil {
-			return c.flagError(flag, "%v: write the five fields of the line in the crontab again, such as --once-per '0 3 * * *', "+
+			return c.flagError(flag, "%v: use the same schedule as the crontab entry, such as --once-per '0 3 * * *', "+
 				"or @daily", err)
 		}
 		r.round = times.roundAt(now)
@@ -38,7 +38,7 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 		}
 		r.round.name = r.Round
 	case c.isSet("attempts"):
-		return c.flagError("attempts", "is for a round: add --once-per or --round")
+		return c.flagError("attempts", "requires --once-per or --round")
 	default:
 		return nil
 	}
@@ -74,7 +74,7 @@ func (r *runCommand) maxWait(now time.Time) time.Duration {
 // starts shortly before the end of its round, and the next run is rejected.
 func (r *runCommand) warnScheduleMismatch(h *holdRunner, now time.Time) {
 	if next := r.round.next; !next.IsZero() && r.round.startsSuspiciouslyLate(now) {
-		h.progress.print("warning: starts %s before %s: has the line another time than --once-per?",
+		h.progress.print("warning: starts %s before %s: does the crontab schedule differ from --once-per?",
 			formatDuration(next.Sub(now).Round(time.Second)), h.c.formatClock(next))
 	}
 }
@@ -99,7 +99,7 @@ func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 		text += ": " + h.c.explain(err)
 	}
 	if code == ExitOK && interactive {
-		text += ". To run it anyway, leave out --once-per"
+		text += ". To run it anyway, omit --once-per"
 	}
 	text = fmt.Sprintf("%s: %s %s", r.Lock[0], sanitize(r.round.name), text)
 	if code == ExitOK {
@@ -119,19 +119,19 @@ func (r *runCommand) describeRoundOutcome(err error, latest *api.Round, clock fu
 	case errors.Is(err, client.ErrRoundDone):
 		return "is done", ExitOK
 	case errors.Is(err, client.ErrRoundFailed) && same && latest.State == "lost":
-		return fmt.Sprintf("was begun on %s, and did not end", where), ExitHeld
+		return fmt.Sprintf("started on %s but did not finish", where), ExitHeld
 	case errors.Is(err, client.ErrRoundFailed) && same:
-		return fmt.Sprintf("failed on %s (exit code %d), and is not run again", where, orZero(latest.Exit)), ExitHeld
+		return fmt.Sprintf("failed on %s (exit code %d) and will not be retried", where, orZero(latest.Exit)), ExitHeld
 	case errors.Is(err, client.ErrRoundFailed):
-		return "has failed, and is not run again", ExitHeld
+		return "failed and will not be retried", ExitHeld
 	case !errors.Is(err, client.ErrHeld):
-		return "was not run from here", ExitFailed
+		return "was not run on this machine", ExitFailed
 	case same && latest.State == "running" && r.NoWait:
-		return "runs on " + where, ExitHeld
+		return "is running on " + where, ExitHeld
 	case same && latest.State == "running":
-		return fmt.Sprintf("still runs on %s; the next round is due", where), ExitHeld
+		return fmt.Sprintf("is still running on %s; the next round is due", where), ExitHeld
 	case latest.State == "running":
-		return fmt.Sprintf("is left out: %s still works on %s", where, sanitize(latest.Name)), ExitHeld
+		return fmt.Sprintf("was skipped: %s is still running %s", where, sanitize(latest.Name)), ExitHeld
 	}
-	return "is left out: the lock is taken", ExitHeld
+	return "was skipped: the lock is held", ExitHeld
 }

@@ -28,15 +28,15 @@ func TestRound_NotRunHere_DescribesOutcome(t *testing.T) {
 	}{
 		{client.ErrRoundDone, last(mine, "done", new(0)), false, "is done (web-0, 03:12)", ExitOK},
 		{client.ErrRoundDone, last("2026-12-23T03:00", "running", nil), false, "is done", ExitOK},
-		{client.ErrRoundFailed, last(mine, "failed", &three), false, "failed on web-0 (exit code 3), and is not run again", ExitHeld},
-		{client.ErrRoundFailed, last(mine, "lost", nil), false, "was begun on web-0, and did not end", ExitHeld},
-		{client.ErrRoundFailed, api.Round{}, false, "has failed, and is not run again", ExitHeld},
-		{client.ErrHeld, last(mine, "running", nil), false, "still runs on web-0; the next round is due", ExitHeld},
-		{client.ErrHeld, last(mine, "running", nil), true, "runs on web-0", ExitHeld},
-		{client.ErrHeld, last("2026-12-21T03:00", "running", nil), false, "is left out: web-0 still works on 2026-12-21T03:00", ExitHeld},
-		{client.ErrHeld, last("2026-12-21T03:00", "done", new(0)), false, "is left out: the lock is taken", ExitHeld},
+		{client.ErrRoundFailed, last(mine, "failed", &three), false, "failed on web-0 (exit code 3) and will not be retried", ExitHeld},
+		{client.ErrRoundFailed, last(mine, "lost", nil), false, "started on web-0 but did not finish", ExitHeld},
+		{client.ErrRoundFailed, api.Round{}, false, "failed and will not be retried", ExitHeld},
+		{client.ErrHeld, last(mine, "running", nil), false, "is still running on web-0; the next round is due", ExitHeld},
+		{client.ErrHeld, last(mine, "running", nil), true, "is running on web-0", ExitHeld},
+		{client.ErrHeld, last("2026-12-21T03:00", "running", nil), false, "was skipped: web-0 is still running 2026-12-21T03:00", ExitHeld},
+		{client.ErrHeld, last("2026-12-21T03:00", "done", new(0)), false, "was skipped: the lock is held", ExitHeld},
 		{client.ErrHeld, last(mine, "done", new(0)), false, "is done (web-0, 03:12)", ExitOK}, // finished just as the wait expired
-		{client.ErrUnavailable, api.Round{}, false, "was not run from here", ExitFailed},
+		{client.ErrUnavailable, api.Round{}, false, "was not run on this machine", ExitFailed},
 	} {
 		r := &runCommand{NoWait: c.noWait, round: scheduledRound{name: mine}}
 		if text, code := r.describeRoundOutcome(c.err, &c.latest, clock); text != c.text || code != c.code {
@@ -64,7 +64,7 @@ func TestProgress_RoundWaitsForQuorum_ReportsOnce(t *testing.T) {
 	}
 	m.reportFailure(errors.New("no sidecar answers"))
 	m.out.flush()
-	want := "sidelock run: no majority: waits until 02:59\nsidelock run: no sidecar answers; waits until 02:59\n"
+	want := "sidelock run: no quorum; waiting until 02:59\nsidelock run: no sidecar answers; waiting until 02:59\n"
 	if got := log.String(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -146,5 +146,5 @@ func TestRunOncePer_SignalDuringOutage_CancelsRelease(t *testing.T) {
 	s.nextRelease(t) // never gets a response
 	p.signal(syscall.SIGTERM)
 	p.wantExit(0)
-	mustContain(t, p.log.String(), "the group was not told that")
+	mustContain(t, p.log.String(), "failed to report that")
 }

@@ -14,14 +14,14 @@ import (
 
 // runCommand implements `sidelock run --lock NAME -- CMD…`.
 type runCommand struct {
-	Lock     []string      `flag:"lock" required:"" placeholder:"NAME" help:"Name of the lock. Repeat it to hold several locks at once, all or none."`
+	Lock     []string      `flag:"lock" required:"" placeholder:"NAME" help:"Name of the lock. Repeat it to acquire several locks atomically."`
 	Wait     time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
 	NoWait   bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
 	Shared   bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
 	Limit    int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
-	OncePer  string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once after each of these times, although cron starts it on several machines. Write the five fields of the line again, or @daily and the like. The default of --ttl is then up to 5m."`
-	Round    string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers that are not like cron."`
-	Attempts int           `flag:"attempts" placeholder:"N" default:"1" help:"How often a round may run until it succeeds, on any machine."`
+	OncePer  string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Raises the default --ttl to at most 5m."`
+	Round    string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
+	Attempts int           `flag:"attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
 	holdFlags
 
 	round scheduledRound // this invocation's round; the name is empty if there is none
@@ -29,11 +29,11 @@ type runCommand struct {
 
 const runHelp = `Hold a lock while CMD runs. CMD gets the fencing token in $FENCING_TOKEN: send
 it with each write to the resource that the lock protects. The exit code is that
-of CMD (128 + N if signal N ended it), or:
+of CMD (128 + N if signal N killed it), or:
 
-  2    wrong usage
+  2    usage error
   75   another client holds the lock (--no-wait, --wait)
-  76   the lock was lost while CMD ran, and CMD was ended
+  76   the lock was lost while CMD ran, and CMD was terminated
   126  CMD cannot be run
   127  CMD does not exist
 
@@ -41,21 +41,20 @@ This line in the crontab of every machine runs a nightly job on one of them:
 
   @daily  /usr/local/bin/sidelock run --lock job --once-per @daily -- /opt/job
 
-The job runs once after each time in --once-per, on the machine whose turn comes
-first. Write there what the line begins with, such as '0 3 * * *'. The others
-wait for the result: they exit with 0 if the job is done, and with 75 if it
-failed. The name of the round is in $SIDELOCK_ROUND.
+Give --once-per the same schedule as the crontab entry, such as '0 3 * * *'. The
+job runs once per scheduled time, on the first machine to acquire the lock. The
+others wait for the result: they exit with 0 if the job succeeded, and with 75
+if it failed. The name of the round is in $SIDELOCK_ROUND.
 
 If the lock cannot be renewed, CMD and all processes that it started get
 SIGTERM, and SIGKILL after --kill-after, before another client can get the lock.
-Processes that CMD leaves behind are ended too, except those in a session of
-their own (setsid) and, on other systems than Linux, in a process group of their
-own.
+Processes that CMD leaves behind are terminated too, except those in their own
+session (setsid) or, on systems other than Linux, their own process group.
 
-sidelock passes signals on to CMD. It cannot end a CMD of another user: write
-sudo sidelock run …, not sidelock run … sudo. After kill -9 of sidelock, the
-lock is free at once. Only Linux then kills CMD, and not the processes that CMD
-started.`
+sidelock forwards signals to CMD. It cannot terminate another user's process, so
+use sudo sidelock run …, not sidelock run … sudo. If sidelock is killed with
+SIGKILL, the lock is released immediately. CMD is then killed only on Linux, and
+its child processes keep running.`
 
 // Run holds the lock while the command runs.
 func (r *runCommand) Run(c *invocation) error {
@@ -124,7 +123,7 @@ func (r *runCommand) check(c *invocation) error {
 	}
 	for _, flag := range []string{"once-per", "round", "limit", "shared"} {
 		if len(r.Lock) > 1 && c.isSet(flag) {
-			return c.flagError(flag, "is for one lock, not for several")
+			return c.flagError(flag, "cannot be used with multiple locks")
 		}
 	}
 	switch {
@@ -163,7 +162,7 @@ func (r *runCommand) acquireError(h *holdRunner, err error) error {
 	if !errors.Is(err, client.ErrHeld) {
 		return err
 	}
-	text := fmt.Sprintf("%s: %s", h, cmp.Or(h.describeFirstHolder(context.Background()), "held by another"))
+	text := fmt.Sprintf("%s: %s", h, cmp.Or(h.describeFirstHolder(context.Background()), "held by another client"))
 	if r.Wait > 0 {
 		text += fmt.Sprintf("; waited %s", formatDuration(r.Wait))
 	}
@@ -173,23 +172,23 @@ func (r *runCommand) acquireError(h *holdRunner, err error) error {
 // lostError returns the error for a run whose lock was lost. If the command was started, the supervisor has already
 // printed the reason.
 func (r *runCommand) lostError(v runResult, command string) error {
-	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and what it did last may be half done", strings.Join(r.Lock, ","), command,
-		v.status.describe())
+	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", strings.Join(r.Lock, ","),
+		command, v.status.describe())
 	if !v.started {
 		what = fmt.Sprintf("%s; it was lost before %s was started", describeLoss(v.lost), command)
 	}
-	again := "run it again when that is mended"
+	again := "run it again once that is fixed"
 	if r.round.name != "" && v.started { // rerunning the same command would find the round lost
 		again += ", without --once-per and --round"
 	}
 	return &exitError{code: ExitLost,
-		text: fmt.Sprintf("%s. `sidelock show %s` says why; %s", what, r.Lock[0], again)}
+		text: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, r.Lock[0], again)}
 }
 
 // requireCommand returns an error if no command follows --.
 func (c *invocation) requireCommand() error {
 	if len(c.command) == 0 || c.command[0] == "" {
-		return usageError("the command to run is missing: write it after --")
+		return usageError("the command to run is missing: put it after --")
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func TestRun_NestedUnderSameLock_IsRejected(t *testing.T) {
 			p.out.await(t, `nested: 2\n`)
 			close(s.nextRelease(t).proceed)
 			p.awaitExit()
-			mustContain(t, p.log.String(), "lock nightly is held by the command that this one was started by (token 17)")
+			mustContain(t, p.log.String(), "lock nightly is held by an enclosing command (token 17)")
 		})
 	}
 }

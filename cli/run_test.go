@@ -224,8 +224,8 @@ func TestRun_NoRenewals_KillsCommandBeforeDeadline(t *testing.T) {
 	if groupAlive(pid) {
 		t.Error("something of the command is left")
 	}
-	mustContain(t, p.log.String(), "lock nightly (token 17) is in doubt: it could not be renewed", "ending sh",
-		"was ended by SIGKILL", "sidelock show nightly")
+	mustContain(t, p.log.String(), "lock nightly (token 17) is in doubt: it could not be renewed", "terminating sh",
+		"was terminated by SIGKILL", "sidelock show nightly")
 }
 
 func TestRun_StderrBlocked_KillsCommandBeforeDeadline(t *testing.T) {
@@ -275,7 +275,7 @@ func TestRun_CommandExitsOnSIGTERM_IsNotKilled(t *testing.T) {
 	expectRelease(t, s, h, p)
 	p.wantExit(ExitLost)
 	mustContain(t, p.out.String(), "cleaning")
-	mustContain(t, p.log.String(), "it ended with exit code 9")
+	mustContain(t, p.log.String(), "it exited with code 9")
 }
 
 func TestRun_LockExpired_KillsCommandImmediately(t *testing.T) {
@@ -309,7 +309,7 @@ func TestRun_LeftoverProcesses_AreKilledBeforeRelease(t *testing.T) {
 	expectRelease(t, s, h, p)
 	p.awaitCommandDead()
 	p.wantExit(4)
-	mustContain(t, p.log.String(), "sh has ended and left processes behind")
+	mustContain(t, p.log.String(), "sh exited and left processes behind")
 }
 
 func TestRun_LockHeld_Exits75AndNamesHolder(t *testing.T) {
@@ -351,7 +351,7 @@ func TestRun_NoTerminal_ReportsWaitOnce(t *testing.T) {
 	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly"}, shellArgs("exit 0")...)...)
 	h := s.nextStream(t)
 	h.send(`{"event":"queued","position":2,"lease":%q}`, h.lease)
-	p.log.await(t, `sidelock run: waiting for lock nightly, number 2 in line, held by web-1 for 8\.2s \(token 16\)\n`)
+	p.log.await(t, `sidelock run: waiting for lock nightly, queue position 2, held by web-1 for 8\.2s \(token 16\)\n`)
 	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
 	h.grantLock(17, longTTL, longTTL)
 	close(s.nextRelease(t).proceed)
@@ -368,7 +368,7 @@ func TestRun_NoResponse_IsNotReportedAsHeld(t *testing.T) {
 		`{"code":"no_leader","title":"No Raft leader","status":503,"retryable":true,"detail":"wait"}`)
 	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly", "--wait", "300ms"}, shellArgs("echo ran")...)...)
 	p.wantExit(ExitFailed)
-	mustContain(t, p.log.String(), "no sidecar answers")
+	mustContain(t, p.log.String(), "sidecar is unreachable")
 }
 
 // The command waits for a sidecar, and would otherwise appear to hang.
@@ -377,7 +377,7 @@ func TestRun_SidecarDown_GivesAdviceWhileRetrying(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.Close()
 	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly"}, shellArgs("echo ran")...)...)
-	p.log.await(t, `connection refused; no sidecar runs at http://.*: read the end of its log, start it .*; trying again\n`)
+	p.log.await(t, `connection refused; no sidecar is running at http://.*: read the end of its log, start it .*; trying again\n`)
 	p.signal(syscall.SIGINT)
 	p.awaitExit()
 }
@@ -389,7 +389,7 @@ func TestRun_WaitExpiresBeforeResponse_SuggestsStatus(t *testing.T) {
 	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly", "--wait", "300ms"}, shellArgs("exit 0")...)...)
 	s.nextStream(t) // never gets a response
 	p.wantExit(ExitFailed)
-	mustContain(t, p.log.String(), "waited 300ms", "nothing came in time; `sidelock status` shows")
+	mustContain(t, p.log.String(), "waited 300ms", "no response received in time; `sidelock status` shows")
 }
 
 func TestRun_SignalWhileWaiting_LeavesQueue(t *testing.T) {
@@ -424,12 +424,12 @@ func TestRun_InvalidCommand_FailsBeforeWaiting(t *testing.T) {
 		code int
 		says string
 	}{
-		"no-such-command-here":                {ExitNotFound, `there is no command "no-such-command-here" in $PATH`},
-		"./no-such-command":                   {ExitNotFound, `there is no "./no-such-command"`},
+		"no-such-command-here":                {ExitNotFound, `command "no-such-command-here" not found in $PATH`},
+		"./no-such-command":                   {ExitNotFound, `"./no-such-command" does not exist`},
 		"cd / && ls":                          {ExitNotFound, `-- sh -c "cd / && ls"`},
-		writeProgram(t, 0o600, "#!/bin/sh\n"): {ExitNotExecutable, "may not be executed"},
+		writeProgram(t, 0o600, "#!/bin/sh\n"): {ExitNotExecutable, "no permission to execute"},
 		"LANG=C":                              {ExitNotFound, "-- env LANG=C …"},
-		writeProgram(t, 0o700, "\x00\x01"):    {ExitNotExecutable, "neither a script nor a program"},
+		writeProgram(t, 0o700, "\x00\x01"):    {ExitNotExecutable, "neither a script nor an executable"},
 	} {
 		s := newFakeSidecar(t)
 		p := startSidelock(t, s, "run", "--lock", "nightly", "--", command)

@@ -38,7 +38,7 @@ func parseSchedule(text string) (s cronSchedule, err error) {
 	}
 	fields := strings.Fields(strings.ToLower(text))
 	if len(fields) != len(cronFields) {
-		return s, fmt.Errorf("%q has not the five fields of a line in a crontab", text)
+		return s, fmt.Errorf("%q is not a five-field cron schedule", text)
 	}
 	for i, set := range []*uint64{&s.minute, &s.hour, &s.day, &s.month, &s.weekday} {
 		if *set, err = parseCronField(fields[i], i); err != nil {
@@ -48,7 +48,7 @@ func parseSchedule(text string) (s cronSchedule, err error) {
 	s.weekday |= s.weekday >> 7 & 1 // 7 is Sunday too
 	s.eitherDay = fields[2][0] != '*' && fields[4][0] != '*'
 	if s.nearestMatch(time.Unix(0, 0).UTC(), time.Minute).IsZero() {
-		return s, fmt.Errorf("%q never comes", text)
+		return s, fmt.Errorf("%q never matches any date", text)
 	}
 	return s, nil
 }
@@ -62,7 +62,7 @@ func parseCronField(text string, field int) (set uint64, err error) {
 			n, parseErr = i, nil
 		}
 		if parseErr != nil || n < rule.least || n > rule.most {
-			err = fmt.Errorf("%q is not a value from %d to %d, as field %d of a crontab has", v, rule.least, rule.most, field+1)
+			err = fmt.Errorf("%q is not a value from %d to %d (cron field %d)", v, rule.least, rule.most, field+1)
 		}
 		return n
 	}
@@ -81,7 +81,7 @@ func parseCronField(text string, field int) (set uint64, err error) {
 			step = min(step, rule.most+1) // prevents overflow below
 		}
 		if err == nil && (first > last || step < 1 || stepped && !ranged && values != "*") {
-			err = fmt.Errorf("%q is neither a range nor a step of a crontab, such as 1-5 or */10", part)
+			err = fmt.Errorf("%q is not a valid cron range or step, such as 1-5 or */10", part)
 		}
 		if err != nil {
 			return 0, err

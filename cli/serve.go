@@ -21,21 +21,21 @@ type serveCommand struct {
 	routeErr     error // why PeerAdvertise could not be derived yet
 }
 
-const serveHelp = `Run a sidecar: one beside each copy of the application. Without flags, it shares
-its locks with no other sidecar.
+const serveHelp = `Run a sidecar, typically one next to each instance of the application. Without
+flags, it runs standalone and does not share its locks with other nodes.
 
-Jobs on several machines need one group. Run this on three machines. Only
---peer-addr differs, and --node if host names are equal:
+Jobs on several machines need a cluster. Run this on three machines, changing
+only --peer-addr (and --node, if the host names are not unique):
 
   sidelock serve --cluster-name prod --peer-secret-file peer.secret \
       --peer-addr 10.0.0.1:5626 --cluster-size 3 \
       --join 10.0.0.1:5626,10.0.0.2:5626,10.0.0.3:5626
 
-All have the same peer.secret, which is made once:
+All nodes share the same peer.secret. Generate it once:
 
   (umask 077; openssl rand -base64 32 > peer.secret)
 
-To try a group on one machine, run "sidelock dev".`
+To try a cluster on one machine, run "sidelock dev".`
 
 // Run validates the configuration and serves until it receives a signal.
 func (s *serveCommand) Run(c *invocation) error {
@@ -44,8 +44,7 @@ func (s *serveCommand) Run(c *invocation) error {
 	}
 	var log *slog.Logger
 	lines := newAsyncWriter(c.stderr, maxBacklog, func(lost int) {
-		log.Warn("log lines were dropped, because nobody read the log",
-			"lines", lost)
+		log.Warn("dropped log lines because the log output was blocked", "lines", lost)
 	})
 	defer lines.flush()
 	log = newLogger(lines, s.LogLevel, s.LogFormat)
@@ -70,7 +69,7 @@ func (s *serveCommand) Run(c *invocation) error {
 		defer stop()
 	}
 	ctx, stopWatching := withSignalCancel(attached, c.signals, func() {
-		log.Warn("ending at once, without draining, because of a second signal")
+		log.Warn("received second signal; exiting without draining")
 		closeAudit()
 		lines.flush()
 		c.exit(ExitFailed)
@@ -81,7 +80,7 @@ func (s *serveCommand) Run(c *invocation) error {
 	}
 	err = c.app.Serve(ctx, s.Serve, log)
 	if err != nil && s.LogFormat == LogJSON { // so that log parsers see the reason
-		log.Error("the sidecar has ended", "err", err)
+		log.Error("exiting on fatal error", "err", err)
 		return exitWith(ExitFailed)
 	}
 	return err
@@ -133,5 +132,5 @@ func (c *invocation) dataDir(named string) (string, error) {
 	if home := c.env["HOME"]; filepath.IsAbs(home) {
 		return filepath.Join(home, ".local", "state", "sidelock"), nil
 	}
-	return "", c.flagError("data-dir", "is missing, and neither XDG_STATE_HOME nor HOME is set: name the directory")
+	return "", c.flagError("data-dir", "is missing, and neither XDG_STATE_HOME nor HOME is set: specify a directory")
 }

@@ -27,7 +27,7 @@ func TestServe_BadClusterFlags_NamesFlag(t *testing.T) {
 		{"cluster size too large", "--cluster-size 65 --join 127.0.0.1:1", []string{"--cluster-size: 65 is not between 1 and 64"}},
 		{"join DNS without port", "--cluster-size 3 --join dns:web", []string{"--join: ", "dns:name:port"}},
 		{"join DNS with port 0", "--cluster-size 3 --join dns:web:0", []string{"--join: ", "port 0"}},
-		{"join DNS of an address", "--cluster-size 3 --join dns:10.0.0.1:5626", []string{"--join: ", "leave dns: out"}},
+		{"join DNS of an address", "--cluster-size 3 --join dns:10.0.0.1:5626", []string{"--join: ", "omit the dns: prefix"}},
 		{"join SRV with a port", "--cluster-size 3 --join srv:web:5626", []string{"--join: ", "srv:name"}},
 		{"join file without path", "--cluster-size 3 --join file:", []string{"--join: ", "file:path"}},
 		{"join DNS from loopback", "--cluster-size 3 --join dns:web:5626", []string{"--peer-advertise: is 127.0.0.1:5626, which dns:web:5626 cannot dial"}},
@@ -42,9 +42,9 @@ func TestServe_BadClusterFlags_NamesFlag(t *testing.T) {
 		{"spares below 0", "--spares=-1", []string{"--spares: -1 is not between 0 and 10"}},
 		{"too many spares", "--spares 11", []string{"--spares: 11 is not between 0 and 10"}},
 		{"ephemeral", "--ephemeral=maybe", []string{`--ephemeral: "maybe" is not true or false`}},
-		{"zone", "--zone eu/1a", []string{`--zone: "eu/1a" is not a name`}},
+		{"zone", "--zone eu/1a", []string{`--zone: "eu/1a" is not a valid name`}},
 		{"long zone", "--zone " + strings.Repeat("z", 129), []string{"--zone: "}},
-		{"cluster name", "--cluster-name a/b", []string{`--cluster-name: "a/b" is not a name`}},
+		{"cluster name", "--cluster-name a/b", []string{`--cluster-name: "a/b" is not a valid name`}},
 		{"empty zone", "--zone=", []string{"--zone: the value is empty"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {

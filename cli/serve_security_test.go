@@ -24,16 +24,16 @@ func TestServe_BadSecurityFlags_NamesFlag(t *testing.T) {
 		{"API off loopback with TLS alone", "--api-addr 10.0.0.1:5625 --api-tls-cert FILE --api-tls-key FILE", []string{"--api-addr: ", "add --api-access-file"}},
 		{"API off loopback with keys alone", "--api-addr 10.0.0.1:5625 --api-access-file FILE", []string{"--api-addr: ", "add --api-tls-cert and --api-tls-key"}},
 		{"API off loopback, only TLS given up", "--api-addr 10.0.0.1:5625 --api-without-tls", []string{"--api-addr: ", "add --api-access-file, or --api-without-keys"}},
-		{"API socket too long", "--api-socket /" + strings.Repeat("s", 103), []string{"--api-socket: ", "at most 103"}},
-		{"directory of the API socket too long", "--api-socket /" + strings.Repeat("d", 94) + "/s", []string{"--api-socket: ", "its directory at most 89"}},
+		{"API socket too long", "--api-socket /" + strings.Repeat("s", 103), []string{"--api-socket: ", "limited to 103 bytes"}},
+		{"directory of the API socket too long", "--api-socket /" + strings.Repeat("d", 94) + "/s", []string{"--api-socket: ", "its directory to 89"}},
 		{"API socket where the administrators' is", "--data-dir /d --api-socket /d/admin.sock", []string{"--api-socket: /d/admin.sock"}},
 		{"peers off loopback, nothing said", peers, []string{"--peer-addr: 10.0.0.1:5626 is not loopback", "--peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-without-tls"}},
 		{"API keys, and peers that need none", "--cluster-size 3 --join 127.0.0.1:1 --api-access-file FILE", []string{"--peer-addr: 127.0.0.1:5626 lets every user of this machine join", "--peer-secret-file"}},
-		{"secret and certificates", peers + "--peer-secret-file FILE --peer-tls-ca FILE", []string{"--peer-secret-file: excludes --peer-tls-ca"}},
+		{"secret and certificates", peers + "--peer-secret-file FILE --peer-tls-ca FILE", []string{"--peer-secret-file: cannot be combined with --peer-tls-ca"}},
 		{"certificate without CA", peers + "--peer-tls-cert FILE --peer-tls-key FILE", []string{"--peer-tls-ca: is missing"}},
 		{"CA and key without certificate", peers + "--peer-tls-ca FILE --peer-tls-key FILE", []string{"--peer-tls-cert: is missing: use --peer-tls-ca and --peer-tls-cert and --peer-tls-key together"}},
-		{"secret and none", peers + "--peer-secret-file FILE --peer-without-tls", []string{"--peer-without-tls: excludes a secret"}},
-		{"certificates and none", peers + "--peer-tls-ca FILE --peer-tls-cert FILE --peer-tls-key FILE --peer-without-tls", []string{"--peer-without-tls: excludes a secret and certificates"}},
+		{"secret and none", peers + "--peer-secret-file FILE --peer-without-tls", []string{"--peer-without-tls: cannot be combined with a peer secret"}},
+		{"certificates and none", peers + "--peer-tls-ca FILE --peer-tls-cert FILE --peer-tls-key FILE --peer-without-tls", []string{"--peer-without-tls: cannot be combined with a peer secret or certificates"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			mustRejectServe(t, nil, argsWithFile(t, c.args), c.want)

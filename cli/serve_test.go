@@ -18,7 +18,7 @@ import (
 
 func TestServe_NoFlags_IsSingleNodeOnLoopback(t *testing.T) {
 	got := mustServe(t, nil)
-	mustContain(t, strings.Join(got.Warnings, "\n"), "shares its locks with no other", "`sidelock serve --help`")
+	mustContain(t, strings.Join(got.Warnings, "\n"), "locks are not shared with other nodes", "`sidelock serve --help`")
 	got.Warnings = nil
 	want := config.Serve{
 		Node: "box", DataDir: "/h/.local/state/sidelock",
@@ -113,7 +113,7 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"join a wildcard", nil, "--cluster-size 3 --join 0.0.0.0:5626", []string{"--join: 0.0.0.0"}},
 		{"join nobody", nil, "--cluster-size 3 --join :5626", []string{"--join: "}},
 		{"no voters", nil, "--voters 0", []string{"--voters: 0 is not between 1 and 7"}},
-		{"even voters", nil, "--voters 4", []string{"--voters: 4 voters survive no more failures than 3"}},
+		{"even voters", nil, "--voters 4", []string{"--voters: 4 voters tolerate no more failures than 3"}},
 		{"timing", nil, "--raft-timing quick", []string{`--raft-timing: "quick" is not one of fast, lan, wan`}},
 		{"a pattern of names", nil, "--metrics-names ok,a*", []string{`--metrics-names: "a*"`}},
 		{"too many names", nil, "--metrics-names " + strings.Join(numberedNames("n", 101), ","), []string{"--metrics-names: has 101 items"}},
@@ -124,7 +124,7 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"log format", nil, "--log-format xml", []string{`--log-format: "xml" is not one of text, json`}},
 		{"config missing", nil, "--config /nowhere/sidelock.yaml", []string{"--config: ", "/nowhere/sidelock.yaml"}},
 		{"config without value", nil, "--config", []string{"--config: the value is missing: write --config FILE"}},
-		{"audit log in no directory", nil, "--audit-log /nowhere/audit.log", []string{"--audit-log: ", "/nowhere", "make the directory"}},
+		{"audit log in no directory", nil, "--audit-log /nowhere/audit.log", []string{"--audit-log: ", "/nowhere", "create the directory"}},
 		{"no home", []string{"HOME="}, "", []string{"--data-dir: "}},
 		{"alone on Kubernetes", kubernetes, "", []string{"--cluster-size: ", "KUBERNETES_SERVICE_HOST"}},
 		{"alone on Nomad", []string{"NOMAD_ALLOC_ID=1"}, "", []string{"--cluster-size: ", "NOMAD_ALLOC_ID"}},
@@ -305,5 +305,5 @@ func TestDataDir_Default_FollowsXDG(t *testing.T) {
 
 func TestServe_TwoNodeCluster_Warns(t *testing.T) {
 	got := mustServe(t, nil, "--cluster-size", "2", "--join", "127.0.0.1:1,127.0.0.1:2")
-	mustContain(t, strings.Join(got.Warnings, "\n"), "a group of two survives no failure")
+	mustContain(t, strings.Join(got.Warnings, "\n"), "a two-node cluster tolerates no failures")
 }

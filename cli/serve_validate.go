@@ -45,7 +45,7 @@ func (s *serveCommand) checkNode(c *invocation) error {
 	if s.Node == "" {
 		var err error
 		if s.Node, err = c.host.hostname(); err != nil {
-			return c.flagError("node", "this machine's host name is not known (%v): give the node a name", err)
+			return c.flagError("node", "failed to get the host name (%v): specify a node name", err)
 		}
 	}
 	return c.checkName("node", s.Node)
@@ -56,7 +56,7 @@ func (s *serveCommand) checkDataDir(c *invocation) (err error) {
 		return err
 	}
 	if socket, err := filepath.Abs(filepath.Join(s.DataDir, config.AdminSocket)); err == nil && len(socket) > maxSocketPath {
-		s.Warnings = append(s.Warnings, "administrators' calls are not available here, because the path "+socket+
+		s.Warnings = append(s.Warnings, "admin socket is disabled because the path "+socket+
 			" is too long for a socket: choose a shorter --data-dir, or use an API key with admin")
 	}
 	return nil
@@ -66,7 +66,7 @@ func (s *serveCommand) checkNumbers(c *invocation) error {
 	voters := checkRange(c, "voters", s.Voters, 1, maxVoters)
 	if voters == nil && s.Voters%2 == 0 {
 		voters = c.flagError("voters",
-			"%d voters survive no more failures than %d, and every commit waits for one more: use an odd number", s.Voters,
+			"%d voters tolerate no more failures than %d but need a larger quorum: use an odd number", s.Voters,
 			s.Voters-1)
 	}
 	return errors.Join(
@@ -89,7 +89,8 @@ func (s *serveCommand) checkNames(c *invocation) error {
 	}
 	for _, host := range s.AllowHost {
 		if strings.HasSuffix(host, ".") || discover.CheckHost(host) != nil {
-			errs = append(errs, c.flagError("allow-host", "%q is not a host name: no port, no pattern, no dot at the end", host))
+			errs = append(errs, c.flagError("allow-host",
+				"%q is not a host name: ports, wildcards and trailing dots are not allowed", host))
 		}
 	}
 	for _, name := range s.MetricsNames {
@@ -115,10 +116,10 @@ func (s *serveCommand) checkPeerAuth(c *invocation) error {
 	certificates := s.PeerTLSCA != "" || s.PeerTLSCert != "" || s.PeerTLSKey != ""
 	switch {
 	case s.PeerWithoutTLS && s.peersUseTLS():
-		return c.flagError("peer-without-tls", "excludes a secret and certificates: peers talk with TLS or without")
+		return c.flagError("peer-without-tls", "cannot be combined with a peer secret or certificates, which enable TLS")
 	case certificates && s.PeerSecretFile != "":
 		return c.flagError("peer-secret-file",
-			"excludes --peer-tls-ca, --peer-tls-cert and --peer-tls-key: peers trust a shared secret or certificates")
+			"cannot be combined with --peer-tls-ca, --peer-tls-cert or --peer-tls-key: use either a secret or certificates")
 	}
 	return c.checkAllOrNone("peer-tls-ca", "peer-tls-cert", "peer-tls-key")
 }
@@ -139,7 +140,8 @@ func (s *serveCommand) checkLocalPeerAccess(c *invocation, peer netip.AddrPort) 
 		return nil
 	}
 	return c.flagError("peer-addr",
-		"%s lets every user of this machine join the group without an API key: add --peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-without-tls if you accept that", peer)
+		"%s lets every user of this machine join the cluster without an API key: add --peer-secret-file, or "+
+			"--peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-without-tls to accept the risk", peer)
 }
 
 func (s *serveCommand) checkJoin(c *invocation) error {
@@ -154,7 +156,7 @@ func (s *serveCommand) checkJoin(c *invocation) error {
 	}
 	if item := s.unreachableJoinEntry(); item != "" {
 		return c.flagError("peer-advertise",
-			"is %s, which %s cannot dial: set --peer-addr or --peer-advertise to an address that the others reach",
+			"is %s, which %s cannot dial: set --peer-addr or --peer-advertise to an address that peers can reach",
 			s.PeerAdvertise, item)
 	}
 	return nil
@@ -166,29 +168,32 @@ func (s *serveCommand) checkBootstrap(c *invocation, peer netip.AddrPort) error 
 	joins, sized := c.isSet("join"), c.isSet("cluster-size")
 	if joins && s.ClusterSize == 2 {
 		s.Warnings = append(s.Warnings,
-			"a group of two survives no failure: it is less available than one sidecar alone; use three")
+			"a two-node cluster tolerates no failures and is less available than a single node; use three nodes")
 	}
 	if joins && s.ClusterName == "" && s.PeerTLSCert == "" {
 		s.Warnings = append(s.Warnings,
-			"the group has no name: give all its sidecars the same --cluster-name, one after the other; without one, another deployment can mix with this group when it reuses an address")
+			"cluster has no name: set the same --cluster-name on all nodes with a rolling restart; otherwise another "+
+				"deployment that reuses an address can mix with this cluster")
 	}
 	if !joins && !sized {
 		s.Warnings = append(s.Warnings,
-			"this sidecar shares its locks with no other: jobs on several machines need one group, see `sidelock serve --help`; if it is meant to be alone, say --cluster-size 1")
+			"running standalone; locks are not shared with other nodes: jobs on several machines need a cluster, see "+
+				"`sidelock serve --help`; if this is intended, pass --cluster-size 1")
 	}
 	switch {
 	case joins && !sized:
-		return c.flagError("cluster-size", "is missing: --join says with whom to form a group, --cluster-size how many it takes")
+		return c.flagError("cluster-size", "is missing: --join needs the number of nodes required to bootstrap the cluster")
 	case s.IsProxy() && !joins:
-		return c.flagError("join", "is missing: --member never needs a group of others, and their addresses")
+		return c.flagError("join", "is missing: --member never needs the addresses of a cluster to connect to")
 	case s.JoinOnly() && !joins:
-		return c.flagError("join", "is missing: --cluster-state existing needs the addresses of the group that exists")
+		return c.flagError("join", "is missing: --cluster-state existing needs the addresses of the existing cluster")
 	case s.ClusterSize > 1 && !joins:
-		return c.flagError("join", "is missing: --cluster-size %d needs the addresses of the other sidecars", s.ClusterSize)
+		return c.flagError("join", "is missing: --cluster-size %d needs the addresses of the other nodes", s.ClusterSize)
 	case !sized:
 		if reason := reasonToExpectCluster(c.env, peer); reason != "" {
 			return c.flagError("cluster-size",
-				"is missing, and %s, where a sidecar is seldom meant to be alone: say --cluster-size 1 for a group of its own, or --cluster-size and --join", reason)
+				"is missing, and %s, so a standalone node is probably a mistake: pass --cluster-size 1 for a "+
+					"single-node cluster, or --cluster-size and --join", reason)
 		}
 	}
 	return nil
@@ -256,11 +261,11 @@ func (s *serveCommand) checkListeners(c *invocation) (peer netip.AddrPort, err e
 			continue
 		}
 		if at := slices.IndexFunc(addrs[:i], func(other listenAddr) bool { return addrsConflict(other.addr, l.addr) }); at >= 0 {
-			errs = append(errs, c.flagError(l.flag, "%s is in the way of --%s %s: give each its own port", l.addr, addrs[at].flag,
+			errs = append(errs, c.flagError(l.flag, "%s conflicts with --%s %s: give each its own port", l.addr, addrs[at].flag,
 				addrs[at].addr))
 		}
 		if reason := s.describeExposure(l.flag); reason != "" && !l.addr.Addr().IsLoopback() {
-			errs = append(errs, c.flagError(l.flag, "%s is not loopback, and whoever reaches it %s", l.addr, reason))
+			errs = append(errs, c.flagError(l.flag, "%s is not loopback, and anyone who can reach it %s", l.addr, reason))
 		}
 		*l.text = formatListenAddr(l.addr)
 	}
@@ -281,11 +286,12 @@ func (s *serveCommand) describeExposure(flag string) string {
 			add = append(add, "--api-access-file, or --api-without-keys")
 		}
 		if len(add) > 0 {
-			return "could take and release every lock: add " + strings.Join(add, "; and ")
+			return "could acquire and release any lock: add " + strings.Join(add, "; and ")
 		}
 	case "peer-addr":
 		if !s.PeerWithoutTLS && !s.peersUseTLS() {
-			return "would be trusted: add --peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-without-tls if that is meant"
+			return "would be trusted: add --peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; " +
+				"or --peer-without-tls to accept the risk"
 		}
 	}
 	return ""
@@ -294,16 +300,16 @@ func (s *serveCommand) describeExposure(flag string) string {
 func (s *serveCommand) checkAPIFiles(c *invocation) error {
 	errs := []error{c.checkAllOrNone("api-tls-cert", "api-tls-key")}
 	if _, err := os.Stat(filepath.Dir(s.AuditLog)); err != nil {
-		errs = append(errs, c.flagError("audit-log", "%v: make the directory, or name another file", err))
+		errs = append(errs, c.flagError("audit-log", "%v: create the directory, or choose another file", err))
 	}
 	if s.APISocket != "" {
 		s.APISocket = filepath.Clean(s.APISocket)
 		if len(s.APISocket) > maxSocketPath || len(filepath.Dir(s.APISocket)) > maxSocketDir {
-			errs = append(errs, c.flagError("api-socket", "%s is too long: a socket's path has at most %d bytes, its directory "+
-				"at most %d", s.APISocket, maxSocketPath, maxSocketDir))
+			errs = append(errs, c.flagError("api-socket", "%s is too long: a socket path is limited to %d bytes, and its "+
+				"directory to %d", s.APISocket, maxSocketPath, maxSocketDir))
 		}
 		if s.APISocket == filepath.Join(s.DataDir, config.AdminSocket) {
-			errs = append(errs, c.flagError("api-socket", "%s is where administrators' calls are taken: choose another",
+			errs = append(errs, c.flagError("api-socket", "%s is reserved for the admin socket: choose another path",
 				s.APISocket))
 		}
 	}
@@ -329,7 +335,7 @@ func (s *serveCommand) checkAdvertise(c *invocation, peer netip.AddrPort) error 
 			return c.flagError("peer-advertise", "%v", err)
 		}
 		if port == 0 {
-			return c.flagError("peer-advertise", "%q: nobody can dial port 0", text)
+			return c.flagError("peer-advertise", "%q: port 0 cannot be dialed", text)
 		}
 	}
 	if err := discover.CheckHost(host); err != nil {
@@ -344,7 +350,7 @@ func (s *serveCommand) advertiseOutgoing(h hostEnv) {
 	addr, err := h.outgoingAddr(s.Join)
 	if err != nil {
 		s.routeErr = fmt.Errorf(
-			"--peer-addr %s is every interface, and %w: name with --peer-advertise the address that peers are to dial",
+			"--peer-addr %s listens on all interfaces, and %w: set --peer-advertise to the address that peers should dial",
 			s.PeerAddr, err)
 		return
 	}

@@ -20,7 +20,7 @@ import (
 // showCommand implements `sidelock show NAME`.
 type showCommand struct {
 	Name string
-	Kind string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"What NAME is: lock or election. Default: a lock, or else an election."`
+	Kind string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"Kind of resource: lock or election. Default: a lock, or else an election."`
 	readFlags
 }
 
@@ -70,14 +70,14 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 	case e.Index == 0 && e.Round == nil:
 		state += ": this name was never used, or is no longer remembered"
 	case len(e.Holders) > 0 && !slices.ContainsFunc(e.Holders, func(h api.Holder) bool { return h.Ended == "" }):
-		state = "not held, but its place is still taken"
+		state = "not held, but not yet available"
 	case e.value != "":
 		state += ", value " + e.value
 	case len(e.Holders) > 0 && e.kind == client.KindLock:
 		state += ", " + formatLimit(orZero(e.Limit))
 	}
 	if e.Staleness > 0 {
-		state += fmt.Sprintf(", as this sidecar knew it %s ago", formatDuration(e.Staleness))
+		state += fmt.Sprintf(", as last seen by this sidecar %s ago", formatDuration(e.Staleness))
 	}
 	c.out.line("%s %s is %s", e.kind, e.Name, sanitize(state))
 	if r := e.Round; r != nil {
@@ -136,7 +136,7 @@ func (c *invocation) roundRow(r *api.Round, now time.Time) []string {
 	if r.NextAt != nil {
 		next = c.formatTime(*r.NextAt, now)
 		if late := now.Sub(*r.NextAt); late > 0 {
-			next += fmt.Sprintf(": not begun for %s", formatDuration(late))
+			next += fmt.Sprintf(": overdue by %s", formatDuration(late))
 		}
 	}
 	return []string{r.Name, result, r.Owner, c.formatTime(r.BeganAt, now), formatDuration(r.Took.Duration()), next}
@@ -183,7 +183,7 @@ func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, event
 func (c *invocation) showHistory(events []api.Past, now time.Time) {
 	c.out.line("")
 	if len(events) == 0 {
-		c.out.line("nothing is remembered of what happened to it")
+		c.out.line("no history is available")
 		return
 	}
 	rows := [][]string{{"WHEN", "AGO", "WHAT", "WHO", "TOKEN", "VIA", "DETAIL"}}

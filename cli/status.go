@@ -12,7 +12,7 @@ import (
 type statusCommand struct {
 	clientFlags
 	outputFlag
-	Ready bool `flag:"ready" help:"Only check whether this sidecar is ready: for health checks."`
+	Ready bool `flag:"ready" help:"Only check whether this sidecar is ready. Intended for health checks."`
 }
 
 // Run prints the sidecar's view of the cluster. The exit code indicates whether this sidecar can grant locks and
@@ -64,7 +64,7 @@ func printStatus(p *printer, g *api.Cluster) {
 	for _, note := range g.Health.Notes {
 		p.line("note: %s", sanitize(note))
 	}
-	leader := "none known here"
+	leader := "none known"
 	if g.RaftLeader != nil {
 		leader = sanitize(displayName(*g.RaftLeader))
 	}
@@ -79,7 +79,7 @@ func printStatus(p *printer, g *api.Cluster) {
 		p.line("name         %s", sanitize(*g.Name))
 	}
 	if g.ID != nil {
-		p.line("group        %s", sanitize(*g.ID))
+		p.line("cluster      %s", sanitize(*g.ID))
 	}
 	if len(g.Members) == 0 {
 		return

@@ -98,7 +98,7 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 	defer ticker.Stop()
 	for {
 		if lost := g.lossCause(); lost != nil {
-			g.printf("%s; ending %s", g.describeLoss(lost), name)
+			g.printf("%s; terminating %s", g.describeLoss(lost), name)
 			awaitOnLost := g.startOnLost()
 			if !g.deadlineNear() {
 				ch.terminate()
@@ -130,7 +130,8 @@ func (g *supervisor) checkPermission(ch *childProcess, name string) {
 	if !g.permissionReported && ch.permissionDenied() {
 		g.permissionReported = true
 		g.printf(
-			"%s, or something that it has started, runs as another user, and cannot be ended from here if that is needed; run sidelock under sudo, not sudo under sidelock", name)
+			"%s or one of its child processes runs as another user, so sidelock cannot terminate it; "+
+				"run sidelock under sudo, not sudo under sidelock", name)
 	}
 }
 
@@ -140,12 +141,12 @@ func (g *supervisor) checkPermission(ch *childProcess, name string) {
 func (g *supervisor) handleExit(ch *childProcess, status exitStatus, name string) runResult {
 	v := runResult{status: status, started: true}
 	if !ch.allExited() {
-		g.printf("%s has ended and left processes behind; ending them", name)
+		g.printf("%s exited and left processes behind; terminating them", name)
 		ch.terminate()
 		g.awaitExit(ch, &status, name)
 	}
 	if v.lost = g.lossCause(); v.lost != nil {
-		g.printf("%s, as %s ended", g.describeLoss(v.lost), name)
+		g.printf("%s, just as %s exited", g.describeLoss(v.lost), name)
 		g.startOnLost()()
 	}
 	return v
@@ -173,7 +174,8 @@ func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string
 			ch.kill() // on every tick, because the command may have been forking
 			if now.Sub(reported) >= unkillableReportInterval {
 				reported = now
-				g.printf("%s, or something that it has started, is still running after SIGKILL: look at %s", name, ch.describeRemaining())
+				g.printf("%s or one of its child processes is still running after SIGKILL: check %s", name,
+					ch.describeRemaining())
 			}
 		}
 		select {
@@ -211,7 +213,7 @@ func (g *supervisor) lossCause() error {
 func (g *supervisor) describeLoss(err error) string {
 	var lost *client.LostError
 	if g.suspendedFor > 0 && errors.As(err, &lost) && lost.Reason == reasonDeadline {
-		return fmt.Sprintf("%s %s (token %d) is in doubt: nothing has renewed it while this job was suspended for %s",
+		return fmt.Sprintf("%s %s (token %d) is in doubt: it was not renewed while this job was suspended for %s",
 			lost.Kind, lost.Name, lost.Token, formatDuration(g.suspendedFor))
 	}
 	return describeLoss(err)
@@ -263,9 +265,10 @@ func (g *supervisor) startOnLost() (wait func()) {
 		err := cmd.Run()
 		switch {
 		case ctx.Err() != nil:
-			g.printf("--on-lost was killed after %s: what it should stop may still run beside the next holder", formatDuration(limit))
+			g.printf("--on-lost was killed after %s: the work it should stop may overlap with the next holder",
+				formatDuration(limit))
 		case errors.As(err, new(*exec.Error)):
-			g.printf("--on-lost cannot be run: %v", err)
+			g.printf("failed to run --on-lost: %v", err)
 		}
 	}()
 	return func() { <-done }

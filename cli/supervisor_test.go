@@ -39,7 +39,7 @@ func TestSupervisor_CommandOfOtherUser_WarnsEarly(t *testing.T) {
 	}()
 	select {
 	case line := <-printed:
-		mustContain(t, line, "sudo, or something that it has started, runs as another user", "run sidelock under sudo")
+		mustContain(t, line, "sudo or one of its child processes runs as another user", "run sidelock under sudo")
 	case <-time.After(testTimeout):
 		t.Fatal("nothing was said")
 	}

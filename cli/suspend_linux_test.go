@@ -97,7 +97,7 @@ func TestSuspendedJob_LockLost_PrintsReason(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct{ said, why string }{
 		"forced":       {`{"event":"lost","reason":"forced","why":"stuck since noon"}`, "is lost: forced: stuck since noon"},
-		"not a word":   {"", "nothing has renewed it while this job was suspended for ([3-9]|[1-9][0-9])(\\.[1-9])?s"},
+		"not a word":   {"", "it was not renewed while this job was suspended for ([3-9]|[1-9][0-9])(\\.[1-9])?s"},
 		"disconnected": {`{"event":"lost","reason":"disconnected"}`, "is lost: disconnected"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -17,16 +17,16 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-const valueHelp = `Read and write the small values of locks. A value stays when its lock is
-released, so the next holder can go on where the last one stopped:
+const valueHelp = `Read and write the small values of locks. A value persists after its lock is
+released, so the next holder can resume where the previous one stopped:
 
   row=$(sidelock value get) || exit
   …
   sidelock value set -- "$row" || exit
 
-In a command of sidelock run, these lines need no name and no token. After the
-lock is lost, set writes nothing and exits with 76. If a response is lost and the
-value may have been written, it exits with 74.`
+Under sidelock run, the lock name and token come from the environment. After the
+lock is lost, set writes nothing and exits with 76. If a response is lost and
+the value may have been written, it exits with 74.`
 
 // valueFlags holds the flags of the commands that operate on a single value.
 type valueFlags struct {
@@ -41,7 +41,7 @@ func (v *valueFlags) check(c *invocation) error {
 	case v.Lock != "":
 		return c.checkName("lock", v.Lock)
 	case len(enclosing) == 0:
-		return c.flagError("lock", "is missing: write --lock NAME")
+		return c.flagError("lock", "is missing: pass --lock NAME")
 	case len(enclosing) > 1:
 		return c.flagError("lock", "is missing: this command runs under several locks, %s", strings.Join(enclosing, " and "))
 	}
@@ -95,14 +95,14 @@ func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
 // writeFlags holds the flags of the commands that modify a value.
 type writeFlags struct {
 	valueFlags
-	Token   uint64 `flag:"token" placeholder:"T" help:"Write only while the grant with this fencing token holds the lock. Default: that of the grant that this command runs under."`
-	Version uint64 `flag:"version" placeholder:"N" help:"Write only if the value has this version; 0: if there is none. value list shows versions."`
+	Token   uint64 `flag:"token" placeholder:"T" help:"Write only while the grant with this fencing token holds the lock. Default: the token that this command runs under."`
+	Version uint64 `flag:"version" placeholder:"N" help:"Write only if the value has this version, as shown by value list. 0 means that it must not exist."`
 }
 
 // write calls change with the conditions given by the flags.
 func (w *writeFlags) write(ctx context.Context, c *invocation, change func(*admin.Admin, admin.Condition) error) error {
 	if c.isSet("token") && w.Token == 0 {
-		return c.flagError("token", "0 is no fencing token: those are whole numbers from 1")
+		return c.flagError("token", "0 is not a valid fencing token: tokens start at 1")
 	}
 	var err error
 	if w.Token == 0 {
@@ -150,7 +150,7 @@ func (w *writeFlags) explainError(c *invocation, err error, unknown bool) error 
 		return unknownOutcome("%s; check the value with `sidelock value get` before you retry", c.explain(err))
 	case errors.Is(err, client.ErrStaleToken):
 		return &exitError{code: ExitLost, text: fmt.Sprintf(
-			"nothing was written: lock %s is not held with token %d any more, and the next holder goes on with the value. "+
+			"nothing was written: lock %s is no longer held with token %d, and the value now belongs to the next holder. "+
 				"Stop this work", w.Lock, w.Token)}
 	case errorCode(err) == api.ValueChanged:
 		return &exitError{code: ExitHeld, text: fmt.Sprintf(
@@ -175,7 +175,7 @@ func (c *invocation) enclosingToken(lock string) (uint64, error) {
 	}
 	token, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, usageError(fmt.Sprintf("the variable %s is missing, or no token: pass it on together with %s", tokenVar,
+		return 0, usageError(fmt.Sprintf("the variable %s is missing or invalid: pass it along with %s", tokenVar,
 			lockVar))
 	}
 	return token, nil
@@ -216,7 +216,7 @@ func (s *setValueCommand) data(c *invocation) ([]byte, error) {
 		return nil, usageError("the value is empty, and nothing was written; to delete it, use `sidelock value delete`")
 	}
 	if f := lease.ValidateLockValue(string(data)); f != nil {
-		return nil, usageError(fmt.Sprintf("the value has more than %d bytes, which is the limit", lease.MaxLockValueBytes))
+		return nil, usageError(fmt.Sprintf("the value exceeds the limit of %d bytes", lease.MaxLockValueBytes))
 	}
 	return data, nil
 }

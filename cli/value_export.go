@@ -29,13 +29,13 @@ func (e *exportCommand) Run(ctx context.Context, c *invocation) error {
 
 func isEphemeral(v api.Value) bool { return v.Ephemeral }
 
-const importHelp = `Write the values of an export, which come from the standard input:
+const importHelp = `Import previously exported values from standard input:
 
   sidelock value export > values
   sidelock value import --server http://other:5625 < values
 
-A value that was written after the one in the export stays, unless --overwrite
-is given.`
+Values that are newer than those in the export are kept unless --overwrite is
+given.`
 
 // importCommand implements `sidelock value import`.
 type importCommand struct {
@@ -49,7 +49,7 @@ func (i *importCommand) Run(ctx context.Context, c *invocation) error {
 	decoder := json.NewDecoder(c.stdin)
 	err := decoder.Decode(&export)
 	if err == nil && decoder.More() {
-		err = errors.New("it goes on after the first export")
+		err = errors.New("unexpected data after the first export")
 	}
 	for _, v := range export.Values {
 		if v.Value == nil && v.Base64 == nil {
@@ -63,7 +63,7 @@ func (i *importCommand) Run(ctx context.Context, c *invocation) error {
 		err = errors.New("it has no values")
 	}
 	if err != nil {
-		return fmt.Errorf("nothing was written: the standard input is no output of `sidelock value export`: %v", err)
+		return fmt.Errorf("nothing was written: standard input is not the output of `sidelock value export`: %v", err)
 	}
 	cl, err := i.connect(ctx, c)
 	if err != nil {
@@ -77,7 +77,7 @@ func (i *importCommand) Run(ctx context.Context, c *invocation) error {
 			return unknownOutcome("%s: %s; %s written before it; repeat the command to continue", v.Name, errorText(err),
 				plural(written, "value"))
 		case err != nil:
-			return fmt.Errorf("%s: %w; %s written before, and the same command goes on from there", v.Name, err,
+			return fmt.Errorf("%s: %w; %s written before it; repeat the command to continue", v.Name, err,
 				plural(written, "value"))
 		case wrote:
 			written++

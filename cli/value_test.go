@@ -86,7 +86,7 @@ func TestValue_UnderLock_DefaultsNameAndToken(t *testing.T) {
 	for _, words := range [][]string{{lock, fence, "set", "row 6"}, {lock, fence, "delete"},
 		{"SIDELOCK_LOCK=other", "FENCING_TOKEN=1", held, "set", "--lock", "import", "row 6"}} {
 		_, stderr := v.run("", ExitLost, words...)
-		mustContain(t, stderr, "nothing was written: lock import is not held with token "+formatToken(l.Token()))
+		mustContain(t, stderr, "nothing was written: lock import is no longer held with token "+formatToken(l.Token()))
 	}
 	v.wantOutput("row 5", "get", "--lock", "import")
 }
@@ -100,9 +100,9 @@ func TestValue_Set_RejectsEmptyOversizedOrChanged(t *testing.T) {
 		words  string
 		stderr string
 	}{
-		{"", ExitUsage, "get", "--lock: is missing: write --lock NAME"},
+		{"", ExitUsage, "get", "--lock: is missing: pass --lock NAME"},
 		{"", ExitUsage, "set --lock a -", "the value is empty, and nothing was written"},
-		{strings.Repeat("a", 32<<10+1), ExitUsage, "set --lock a -", "more than 32768 bytes"},
+		{strings.Repeat("a", 32<<10+1), ExitUsage, "set --lock a -", "exceeds the limit of 32768 bytes"},
 		{"a\x00\xff\n", ExitOK, "set --lock a --version 0 -", ""},
 		{"", ExitUsage, "set --lock a -5", "an argument that begins with - needs -- before it"},
 		{"", ExitHeld, "set --lock a --version 0 -- -5", "has changed since version 0"},
@@ -130,7 +130,7 @@ func TestValue_ExportImport_KeepsBytesAndNewerValues(t *testing.T) {
 	export, _ := from.run("", ExitOK, "export")
 	for _, wrong := range []string{export[:len(export)-9], export + export, `{"values":[{"name":"bytes"}]}`} {
 		_, stderr := to.run(wrong, ExitFailed, "import")
-		mustContain(t, stderr, "nothing was written: the standard input is no output of `sidelock value export`")
+		mustContain(t, stderr, "nothing was written: standard input is not the output of `sidelock value export`")
 	}
 	to.wantOutput("", "get", "--lock", "bytes")
 	for range 2 { // importing is idempotent

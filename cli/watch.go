@@ -67,7 +67,7 @@ func printState(p *printer, e admin.Event) {
 	printResources(p, locks)
 	printResources(p, elections)
 	if !e.More {
-		p.line("this was the state at index %d; changes follow", e.Index)
+		p.line("end of state at index %d; changes follow", e.Index)
 	}
 }
 

@@ -34,7 +34,7 @@ func TestWatch_PrintsStateThenEvents(t *testing.T) {
 		nightly  held   web-0   42     8m12s  9.1s       2
 		ELECTION  STATE  HOLDER                 TOKEN  FOR  TIME LEFT  WAITING
 		boss      led    web-0 (10.0.0.1:8080)  48     1m   14s        1
-		this was the state at index 913; changes follow
+		end of state at index 913; changes follow
 		2026-01-05 03:12:05  granted        lock      deploy  web-0, token 43, waited 1.2s
 		2026-01-05 03:13:05  expired        lock      deploy  web-0, token 43, 80ms late
 		2026-01-05 03:13:06  left           lock      deploy  web-1, disconnected

@@ -276,7 +276,7 @@ func TestLock_TimeoutInQueue_ReturnsErrHeld(t *testing.T) {
 		s.expect("POST /v1/locks/nightly/hold").sendQueued(2)
 		<-ctx.Done()
 		if _, err := a.result(t); !errors.Is(err, ErrHeld) || !errors.Is(err, context.DeadlineExceeded) ||
-			!strings.Contains(err.Error(), "number 2 in line") {
+			!strings.Contains(err.Error(), "queued at position 2") {
 			t.Errorf("%v", err)
 		}
 		s.expectNoRequest()
@@ -451,7 +451,7 @@ func TestDuration_WithoutUnit_ErrorSuggestsSeconds(t *testing.T) {
 			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", HoldOptions{TTL: 60}); return err },
 			"WithRetryFor":          func() error { _, err := New("", WithRetryFor(60)); return err },
 		} {
-			if err := ask(); err == nil || !strings.Contains(err.Error(), " is 60ns; 60*time.Second?") {
+			if err := ask(); err == nil || !strings.Contains(err.Error(), " is 60ns; did you mean 60*time.Second?") {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

@@ -39,7 +39,7 @@ func WithCA(pem []byte) Option {
 	return func(c *Client) {
 		pool := x509.NewCertPool()
 		if !pool.AppendCertsFromPEM(pem) {
-			c.optionErr = errors.Join(c.optionErr, errors.New("there is no CA certificate in PEM"))
+			c.optionErr = errors.Join(c.optionErr, errors.New("no PEM-encoded CA certificate found"))
 			return
 		}
 		c.tls = &tls.Config{RootCAs: pool}
@@ -52,7 +52,7 @@ var apiKeyPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
 func validateAPIKey(key string) error {
 	if !apiKeyPattern.MatchString(key) {
 		// The key is a secret, so leave it out of the error.
-		return errors.New("the API key is empty, or has characters that no API key has")
+		return errors.New("API key is empty or contains invalid characters")
 	}
 	return nil
 }
@@ -60,11 +60,11 @@ func validateAPIKey(key string) error {
 func readAPIKey(path string) (string, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return "", fmt.Errorf("the API key cannot be read: %w", err)
+		return "", fmt.Errorf("failed to read API key: %w", err)
 	}
 	key := strings.TrimSpace(string(raw))
 	if len(raw) > maxKeyFileBytes || validateAPIKey(key) != nil {
-		return "", fmt.Errorf("%s must have one API key in it, and nothing else", path)
+		return "", fmt.Errorf("%s must contain exactly one API key and nothing else", path)
 	}
 	return key, nil
 }

@@ -129,7 +129,7 @@ func TestWithAPIKeyFile_RereadsFileForEveryRequest(t *testing.T) {
 	for _, broken := range []string{"", "\n", testAPIKey + "\n" + otherAPIKey, strings.Repeat("k", 2000)} {
 		write(broken)
 		if _, err := getLock(t.Context(), c, "nightly"); err == nil ||
-			!strings.Contains(err.Error(), "must have one API key in it") || strings.Contains(err.Error(), testAPIKey) {
+			!strings.Contains(err.Error(), "must contain exactly one API key") || strings.Contains(err.Error(), testAPIKey) {
 			t.Errorf("%.20q: %v", broken, err)
 		}
 	}
@@ -147,12 +147,12 @@ func TestNew_InvalidOptions_ReturnsError(t *testing.T) {
 	pem := certificatePEM(s)
 	missing := filepath.Join(t.TempDir(), "none")
 	for want, options := range map[string][]Option{
-		"has characters that no API key has":             {WithAPIKey(testAPIKey + "\r\nHost: evil")},
+		"contains invalid characters":                    {WithAPIKey(testAPIKey + "\r\nHost: evil")},
 		"is empty":                                       {WithAPIKey("")},
-		"the API key cannot be read":                     {WithAPIKeyFile(missing)},
-		"there is no CA certificate in PEM":              {WithCA([]byte("hello"))},
-		"certificates are for that":                      {WithCA(pem)},
-		"WithTransport and TLS options exclude each oth": {WithTransport(http.DefaultTransport), WithCA(pem)},
+		"failed to read API key":                         {WithAPIKeyFile(missing)},
+		"no PEM-encoded CA certificate found":            {WithCA([]byte("hello"))},
+		"TLS options require an https:// address":        {WithCA(pem)},
+		"WithTransport and TLS options are mutually exc": {WithTransport(http.DefaultTransport), WithCA(pem)},
 	} {
 		base := "http://localhost:1"
 		if strings.HasPrefix(want, "WithTransport") {
@@ -192,8 +192,8 @@ func TestTLS_Misconfigured_FailsFastWithHint(t *testing.T) {
 	defer secure.Close()
 	defer plain.Close()
 	for base, want := range map[string]string{
-		secure.URL: "certificate is not trusted here",
-		strings.Replace(plain.URL, "http:", "https:", 1): "does not speak TLS",
+		secure.URL: "certificate is not trusted",
+		strings.Replace(plain.URL, "http:", "https:", 1): "does not support TLS",
 	} {
 		c, err := New(base, WithRetryFor(time.Hour), WithAPIKey(testAPIKey))
 		if err != nil {

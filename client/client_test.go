@@ -62,7 +62,7 @@ func TestNew_SecretInAddress_IsOmittedFromError(t *testing.T) {
 	if _, err := New("ftp://host:21/there"); err == nil || !strings.Contains(err.Error(), "ftp://host:21/there") {
 		t.Errorf("what is no secret helps: %v", err)
 	}
-	if _, err := New("db-1:5625"); err == nil || !strings.Contains(err.Error(), `"db-1:5625" lacks http://`) {
+	if _, err := New("db-1:5625"); err == nil || !strings.Contains(err.Error(), `"db-1:5625" has no scheme`) {
 		t.Errorf("another machine without a scheme: %v", err)
 	}
 }
@@ -213,15 +213,15 @@ func TestError_MessageIncludesDetails(t *testing.T) {
 		}
 	}
 	for err, want := range map[error]string{
-		errTimeout:                               "takes connections and does not answer",
-		os.ErrDeadlineExceeded:                   "takes connections and does not answer",
-		io.EOF:                                   "the sidecar ended the connection",
-		&net.OpError{Op: "dial", Err: io.EOF}:    "no sidecar answers",
-		os.NewSyscallError("connect", io.EOF):    "the sidecar ended the connection",
-		&net.DNSError{Err: "x", IsTimeout: true}: "no sidecar answers",
+		errTimeout:                               "accepts connections but is not responding",
+		os.ErrDeadlineExceeded:                   "accepts connections but is not responding",
+		io.EOF:                                   "sidecar closed the connection",
+		&net.OpError{Op: "dial", Err: io.EOF}:    "sidecar is unreachable",
+		os.NewSyscallError("connect", io.EOF):    "sidecar closed the connection",
+		&net.DNSError{Err: "x", IsTimeout: true}: "sidecar is unreachable",
 	} {
 		if text := (&unreachableError{"x", err}).Error(); !strings.Contains(text, want) ||
-			strings.Count(text, "no sidecar answers") != strings.Count(want, "no sidecar answers") {
+			strings.Count(text, "sidecar is unreachable") != strings.Count(want, "sidecar is unreachable") {
 			t.Errorf("%v: %s", err, text)
 		}
 	}
@@ -230,7 +230,7 @@ func TestError_MessageIncludesDetails(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = c.TryLock(t.Context(), "nightly", LockOptions{})
-	if text := fmt.Sprint(err); !strings.Contains(text, "no sidecar answers") || strings.Count(text, "127.0.0.1") != 1 {
+	if text := fmt.Sprint(err); !strings.Contains(text, "sidecar is unreachable") || strings.Count(text, "127.0.0.1") != 1 {
 		t.Errorf("without a sidecar: %s", text)
 	}
 }

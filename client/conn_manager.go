@@ -269,7 +269,7 @@ func (h *hold) pipelineError(err error) error {
 		return &own
 	}
 	if !isDialError(err) && !isConfigError(err) {
-		err = fmt.Errorf("the stream broke: %w", err)
+		err = fmt.Errorf("stream interrupted: %w", err)
 	}
 	return &unreachableError{h.opName(), err}
 }

@@ -19,13 +19,13 @@ import (
 var (
 	// ErrHeld indicates that the lock is held by another client, and that the call was non-blocking or its context is
 	// done (lock_held, wait_timeout).
-	ErrHeld = errors.New("held by others")
+	ErrHeld = errors.New("held by another client")
 	// ErrRoundDone indicates that the round has already completed successfully (round_done), so there is nothing to
 	// do.
-	ErrRoundDone = errors.New("the round is done")
+	ErrRoundDone = errors.New("round is already done")
 	// ErrRoundFailed indicates that the round failed or its holder was lost, and that no attempts remain
 	// (round_failed).
-	ErrRoundFailed = errors.New("the round has failed")
+	ErrRoundFailed = errors.New("round has failed")
 	// ErrLost indicates that the lock or leadership is no longer held (not_holder, lease_ended, or a [*LostError]).
 	// The caller must stop its work.
 	ErrLost = errors.New("no longer held")
@@ -38,16 +38,16 @@ var (
 	// outcome, or the connection broke or the context was done before a response arrived. A lease that is left unused
 	// expires on its own. Test for this error first, because the error also matches the result of the last attempt,
 	// such as [ErrStaleToken], which an earlier attempt of the same call may have caused.
-	ErrOutcomeUnknown = errors.New("the call may have had its effect")
+	ErrOutcomeUnknown = errors.New("the request may have taken effect")
 	// ErrTooMany indicates that the sidecar or its cluster has reached a limit (429).
-	ErrTooMany = errors.New("too many at once")
+	ErrTooMany = errors.New("limit exceeded")
 	// ErrForbidden indicates that the caller is not authorized to make this request, or to make it on this listener
 	// (401, 403).
 	ErrForbidden = errors.New("forbidden")
 	// ErrInvalid indicates that the request is invalid (400, 404, 405, 413, 415, 422) and should not be retried.
 	ErrInvalid = errors.New("invalid request")
 	// ErrNotSidelock indicates that the response does not conform to the sidelock API.
-	ErrNotSidelock = errors.New("the answer does not follow sidelock's API")
+	ErrNotSidelock = errors.New("response does not conform to the sidelock API")
 	// ErrReleased is the context cause of a [Lock], [Leadership] or [Session] that has been released.
 	ErrReleased = errors.New("released by its holder")
 )
@@ -130,7 +130,7 @@ func (e *Error) Is(target error) bool {
 
 // newInvalidError returns the error for a request that fails client-side validation.
 func newInvalidError(op, code, detail string) *Error {
-	return errorFromProblem(op, api.Problem{Status: http.StatusBadRequest, Code: code, Title: "Request is not valid", Detail: detail})
+	return errorFromProblem(op, api.Problem{Status: http.StatusBadRequest, Code: code, Title: "invalid request", Detail: detail})
 }
 
 // errorFromProblem converts a problem document to an Error. It omits the lease ID, which is a secret.
@@ -180,7 +180,7 @@ func (e *LostError) Error() string {
 	what := fmt.Sprintf("%s %s (token %d)", e.Kind, e.Name, e.Token)
 	switch {
 	case e.Reason == reasonDeadline:
-		return fmt.Sprintf("sidelock: %s is in doubt: no word from the sidecar until the safe deadline", what)
+		return fmt.Sprintf("sidelock: %s is in doubt: no sidecar confirmed the lease before the safe deadline", what)
 	case e.Why != "":
 		return fmt.Sprintf("sidelock: %s is lost: %s: %s", what, e.Reason, e.Why)
 	}
@@ -198,15 +198,15 @@ type unreachableError struct {
 }
 
 func (e *unreachableError) Error() string {
-	msg := "no sidecar answers"
+	msg := "sidecar is unreachable"
 	switch {
 	case tlsErrorHint(e.err) != "":
 		msg = tlsErrorHint(e.err)
 	case isDialError(e.err):
 	case isTimeout(e.err):
-		msg = "the sidecar takes connections and does not answer"
+		msg = "sidecar accepts connections but is not responding"
 	case errors.Is(e.err, io.EOF), errors.Is(e.err, io.ErrUnexpectedEOF), errors.Is(e.err, syscall.ECONNRESET):
-		msg = "the sidecar ended the connection"
+		msg = "sidecar closed the connection"
 	}
 	return fmt.Sprintf("sidelock: %s: %s: %v", e.op, msg, e.err)
 }
@@ -229,9 +229,9 @@ func tlsErrorHint(err error) string {
 	var record tls.RecordHeaderError
 	switch {
 	case errors.As(err, &certificate):
-		return "the sidecar's certificate is not trusted here"
+		return "sidecar's certificate is not trusted"
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &record):
-		return "what answered does not speak TLS; if it is the sidecar, its address begins with http://"
+		return "server does not support TLS; if it is the sidecar, use an http:// address"
 	}
 	return ""
 }
@@ -244,10 +244,10 @@ func (e *unreachableError) Unwrap() error { return e.err }
 
 // errTimeout is the error of an attempt that timed out, and the cause of contexts that this package times out. It is
 // distinct from context.DeadlineExceeded, which is reserved for the caller's own context.
-var errTimeout = errors.New("it is stopped, or hangs")
+var errTimeout = errors.New("request timed out")
 
 // errNoResponse reports that a call's context was done before any sidecar responded.
-var errNoResponse = errors.New("nothing came in time")
+var errNoResponse = errors.New("no response received in time")
 
 // unexpectedResponseError returns the error for a response that does not conform to the sidelock API.
 func unexpectedResponseError(op, detail string) error {
@@ -286,7 +286,7 @@ type interruptedError struct {
 // Error returns a message that mentions the operation only once.
 func (e *interruptedError) Error() string {
 	last := strings.TrimPrefix(e.last.Error(), "sidelock: "+e.op+": ")
-	return fmt.Sprintf("sidelock: %s: %v; until then: %s", e.op, e.cause, last)
+	return fmt.Sprintf("sidelock: %s: %v; last error: %s", e.op, e.cause, last)
 }
 
 func (e *interruptedError) Unwrap() []error { return []error{e.cause, e.last} }

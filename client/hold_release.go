@@ -39,7 +39,7 @@ func (h *hold) handleLost(msg *pipelineMessage) {
 	switch h.phase {
 	case phaseWaiting:
 		h.handleRequestError(nil, errorFromProblem(h.opName(), api.Problem{
-			Status: http.StatusGone, Code: api.LeaseEnded, Title: "Place in the queue is lost", Reason: msg.Reason, Why: msg.Why,
+			Status: http.StatusGone, Code: api.LeaseEnded, Title: "queue position lost", Reason: msg.Reason, Why: msg.Why,
 		}))
 		return
 	case phaseHeld:
@@ -91,8 +91,8 @@ func (h *hold) cancelAcquire(ctx context.Context) {
 	case last != nil:
 	case h.position > 0:
 		last = errorFromProblem(h.request.op, api.Problem{
-			Status: http.StatusLocked, Code: api.WaitTimeout, Title: "Held by others", Retryable: true,
-			Detail: fmt.Sprintf("this call was number %d in line", h.position),
+			Status: http.StatusLocked, Code: api.WaitTimeout, Title: "held by another client", Retryable: true,
+			Detail: fmt.Sprintf("request was queued at position %d", h.position),
 		})
 	default:
 		last = &unreachableError{h.request.op, errNoResponse}

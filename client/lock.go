@@ -175,9 +175,9 @@ func asLock(g *grant, err error) (*Lock, error) {
 // time for renewals.
 func (o *HoldOptions) validate(call string) error {
 	ttl := cmp.Or(o.TTL, defaultTTL)
-	msg := cmp.Or(checkDurationUnit("the TTL", o.TTL), checkDurationUnit("Grace", o.Grace))
+	msg := cmp.Or(checkDurationUnit("TTL", o.TTL), checkDurationUnit("Grace", o.Grace))
 	if msg == "" && (o.Grace < 0 || o.Grace > ttl/2) {
-		msg = fmt.Sprintf("Grace may be up to half of the TTL, which is %s", ttl)
+		msg = fmt.Sprintf("Grace must be between 0 and half of the TTL (the TTL is %s)", ttl)
 	}
 	if msg != "" {
 		return newInvalidError(call, api.InvalidTTL, msg)
@@ -191,5 +191,5 @@ func checkDurationUnit(name string, d time.Duration) string {
 	if d <= 0 || d >= time.Microsecond {
 		return ""
 	}
-	return fmt.Sprintf("%s is %v; %d*time.Second?", name, d, d)
+	return fmt.Sprintf("%s is %v; did you mean %d*time.Second?", name, d, d)
 }

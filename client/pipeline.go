@@ -102,8 +102,8 @@ func (msg *pipelineMessage) toError(op string) error {
 
 // Reasons for which a pipeline closes.
 var (
-	errPipelineUnsupported = errors.New("no pipeline for this client") // by the sidecar or an intermediary
-	errPipelineUnused      = errors.New("no longer used")
+	errPipelineUnsupported = errors.New("pipelining is not supported") // by the sidecar or an intermediary
+	errPipelineUnused      = errors.New("pipeline is no longer in use")
 )
 
 // Read implements the HTTP request body. It blocks until there are requests to send.

@@ -50,7 +50,7 @@ func (p *pipeline) runStream() error {
 		defer resp.Body.Close()
 		switch {
 		case resp.StatusCode >= http.StatusInternalServerError, resp.StatusCode == http.StatusTooManyRequests:
-			return readProblem("keep locks", resp)
+			return readProblem("open pipeline", resp)
 		case resp.StatusCode != http.StatusOK || mediaType(resp) != "application/x-ndjson":
 			return errPipelineUnsupported // a unary request will surface the exact error
 		}
@@ -93,7 +93,7 @@ func (p *pipeline) cancelIfNoResponse() {
 func (c *Client) probeLiveness() bool {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), time.Second, errTimeout)
 	defer cancel()
-	resp, err := c.send(ctx, &request{op: "ask", method: http.MethodGet, path: "/livez"}, "application/json")
+	resp, err := c.send(ctx, &request{op: "probe", method: http.MethodGet, path: "/livez"}, "application/json")
 	if err != nil {
 		return false
 	}
@@ -161,7 +161,7 @@ func (p *pipeline) runUnaryHold(ctx context.Context, req *pipelineRequest) {
 			deliver(unaryErrorMessage(err))
 			return
 		case resp.Lease != r.lease || resp.TTL <= 0:
-			deliver(unaryErrorMessage(unexpectedResponseError(r.op, "not the grant that was asked for")))
+			deliver(unaryErrorMessage(unexpectedResponseError(r.op, "grant does not match the request")))
 			return
 		case resp.State == "standby":
 			deliver(&pipelineMessage{Event: "queued", Position: resp.Position})

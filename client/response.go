@@ -26,10 +26,10 @@ func decodeResponse(op string, resp *http.Response, result any) error {
 		return err
 	}
 	if media := mediaType(resp); media != "application/json" {
-		return unexpectedResponseError(op, fmt.Sprintf("a body of type %.60q", media))
+		return unexpectedResponseError(op, fmt.Sprintf("unexpected content type %.60q", media))
 	}
 	if json.Unmarshal(body, result) != nil || isEmptyAPIResponse(result) { // the JSON error is dropped because it may quote the body
-		return unexpectedResponseError(op, "its JSON cannot be read")
+		return unexpectedResponseError(op, "invalid JSON")
 	}
 	setStaleness(result, resp)
 	return nil
@@ -38,10 +38,10 @@ func decodeResponse(op string, resp *http.Response, result any) error {
 func readBody(op string, resp *http.Response, limit int64) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err != nil {
-		return nil, &unreachableError{op, fmt.Errorf("the answer broke off: %w", transportError(resp.Request.Context(), err))}
+		return nil, &unreachableError{op, fmt.Errorf("failed to read response: %w", transportError(resp.Request.Context(), err))}
 	}
 	if int64(len(body)) > limit {
-		return nil, unexpectedResponseError(op, fmt.Sprintf("more than %d bytes", limit))
+		return nil, unexpectedResponseError(op, fmt.Sprintf("body exceeds %d bytes", limit))
 	}
 	return body, nil
 }
@@ -63,7 +63,7 @@ func readProblem(op string, resp *http.Response) error {
 	if resp.StatusCode < 400 || mediaType(resp) != "application/problem+json" || json.Unmarshal(body, &p) != nil ||
 		p.Code == "" {
 		p = api.Problem{Title: fmt.Sprintf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode)),
-			Detail: "the answer is not a sidecar's"}
+			Detail: "response did not come from a sidecar"}
 	}
 	e := errorFromProblem(op, p)
 	seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 31) // zero if absent

@@ -75,7 +75,7 @@ func (g *grant) doValueRequest(ctx context.Context, verb, method string, params 
 	})()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
 	if strings.Contains(g.name, ",") {
-		r.err = newInvalidError(r.op, api.InvalidName, "several locks have several values: take one lock for the work")
+		r.err = newInvalidError(r.op, api.InvalidName, "each lock has its own value; acquire a single lock to use one")
 	}
 	if r.path = "/v1/values/" + g.name; method == http.MethodPut {
 		r.form = params

@@ -23,12 +23,12 @@ func (a *permissions) requireVerb(oneOf keys.Verb) *problem {
 	if a.key.HasAnyVerb(oneOf) {
 		return nil
 	}
-	return forbiddenProblem(fmt.Sprintf("the API key %s lacks the verb that this call takes, %s: it has %s",
+	return forbiddenProblem(fmt.Sprintf("API key %s does not have the required verb %s (it has: %s)",
 		a.key.Name, strings.ReplaceAll(oneOf.String(), ", ", " or "), a.key.Verbs))
 }
 
 func (a *permissions) outOfScopeProblem(what string) *problem {
-	return forbiddenProblem(fmt.Sprintf("the API key %s does not reach the %s: its prefixes are %s", a.key.Name, what,
+	return forbiddenProblem(fmt.Sprintf("API key %s has no access to the %s: its prefixes are %s", a.key.Name, what,
 		a.key.DescribePrefixes()))
 }
 
@@ -38,7 +38,7 @@ func forbiddenProblem(detail string) *problem { return &problem{code: api.Forbid
 func (a *permissions) visibleRanges(prefix string) ([]keys.NameRange, *problem) {
 	spans := a.key.NameRanges(prefix)
 	if len(spans) == 0 {
-		return nil, a.outOfScopeProblem("names that begin with " + quoteInput(prefix))
+		return nil, a.outOfScopeProblem("names with prefix " + quoteInput(prefix))
 	}
 	return spans, nil
 }
@@ -67,13 +67,13 @@ func (req *request) authorize(ring *keys.Keyring) *problem {
 	}
 	key := ring.Find(sent)
 	if key == nil {
-		req.api.log.Debug("refused: the API key is not known", "op", req.route.op, "from", req.httpReq.RemoteAddr)
+		req.api.log.Debug("rejected request with unknown API key", "op", req.route.op, "from", req.httpReq.RemoteAddr)
 		return &problem{code: api.Unauthenticated,
-			detail: "this sidecar does not know the API key that was sent: it is mistyped, or no longer in the sidecar's access file"}
+			detail: "unknown API key: it is mistyped or no longer in this sidecar's access file"}
 	}
 	req.key = key // set first, so that the audit log also names an expired key
 	if expires := key.Expires; !expires.IsZero() && !time.Now().Before(expires) {
-		return &problem{code: api.Unauthenticated, detail: fmt.Sprintf("the API key %s expired at %s: use another one, "+
+		return &problem{code: api.Unauthenticated, detail: fmt.Sprintf("API key %s expired at %s; use another key, "+
 			"or change `expires` in the sidecar's access file", key.Name, expires.UTC().Format(time.RFC3339))}
 	}
 	req.admin = key.HasAnyVerb(keys.Admin)
@@ -95,7 +95,7 @@ func bearerToken(r *http.Request) (string, *problem) {
 	key = strings.Trim(key, " ")
 	if len(values) > 1 || !strings.EqualFold(scheme, "Bearer") || key == "" {
 		return "", &problem{code: api.Unauthenticated,
-			detail: "there must be one Authorization header, and it must be: Bearer KEY"}
+			detail: "expected exactly one Authorization header, in the form: Bearer KEY"}
 	}
 	return key, nil
 }

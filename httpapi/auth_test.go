@@ -117,13 +117,13 @@ func withKey(r *http.Request, key string) *http.Request {
 func TestAuth_Forbidden_NamesMissingPermission(t *testing.T) {
 	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)}).Handler()
 	for _, c := range []struct{ key, method, target, body, want string }{
-		{apitest.ReadKey, "POST", "/v1/locks/team-a", "", "the API key reader lacks the verb that this call takes, write: it has read"},
-		{apitest.ReadKey, "DELETE", "/v1/locks/team-a", "lease=" + clientLeaseID, "the API key reader lacks the verb that this call takes, write: it has read"},
-		{apitest.TeamKey, "DELETE", "/v1/locks/team-a/holders/5", "reason=stuck", "the API key team lacks the verb that this call takes, admin: it has read, write"},
-		{apitest.ReadKey, "PUT", "/v1/values/team-a", "value=x", "the API key reader lacks the verb that this call takes, write: it has read"},
-		{apitest.TeamKey, "PUT", "/v1/values/team-b", "value=x", `the API key team does not reach the name "team-b": its prefixes are shared.config, team-a`},
-		{apitest.TeamKey, "GET", "/v1/locks/team-b", "", `the API key team does not reach the name "team-b": its prefixes are shared.config, team-a`},
-		{apitest.TeamKey, "GET", "/v1/locks?prefix=team-b", "", `the API key team does not reach the names that begin with "team-b": its prefixes are shared.config, team-a`},
+		{apitest.ReadKey, "POST", "/v1/locks/team-a", "", "API key reader does not have the required verb write (it has: read)"},
+		{apitest.ReadKey, "DELETE", "/v1/locks/team-a", "lease=" + clientLeaseID, "API key reader does not have the required verb write (it has: read)"},
+		{apitest.TeamKey, "DELETE", "/v1/locks/team-a/holders/5", "reason=stuck", "API key team does not have the required verb admin (it has: read, write)"},
+		{apitest.ReadKey, "PUT", "/v1/values/team-a", "value=x", "API key reader does not have the required verb write (it has: read)"},
+		{apitest.TeamKey, "PUT", "/v1/values/team-b", "value=x", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
+		{apitest.TeamKey, "GET", "/v1/locks/team-b", "", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
+		{apitest.TeamKey, "GET", "/v1/locks?prefix=team-b", "", `API key team has no access to the names with prefix "team-b": its prefixes are shared.config, team-a`},
 	} {
 		resp := doRequest(t, h, withKey(formRequest(c.method, c.target, c.body), c.key))
 		if d := decodeProblem(t, resp); resp.StatusCode != 403 || d.Code != "forbidden" || d.Detail != c.want {
@@ -131,7 +131,7 @@ func TestAuth_Forbidden_NamesMissingPermission(t *testing.T) {
 		}
 	}
 	for want, header := range map[string]string{
-		"give an API key of this sidecar's": "", "does not know the API key": "Bearer " + strings.Repeat("x", 40), "must be: Bearer KEY": "Basic eA==",
+		"missing API key": "", "unknown API key": "Bearer " + strings.Repeat("x", 40), "in the form: Bearer KEY": "Basic eA==",
 	} {
 		r := formRequest("GET", "/v1/locks/team-a", "")
 		if header != "" {
@@ -252,7 +252,7 @@ func TestQuota_KeyWithMaxLeases_IsSentWithCommand(t *testing.T) {
 		return locks.TimedResult{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailKeyTombstones}}, nil
 	}
 	resp := doRequest(t, h, withKey(formRequest("POST", "/v1/leases", ""), apitest.TeamKey))
-	if d := decodeProblem(t, resp); resp.StatusCode != 429 || d.Code != "quota_exceeded" || !strings.Contains(d.Detail, "ended too many leases") {
+	if d := decodeProblem(t, resp); resp.StatusCode != 429 || d.Code != "quota_exceeded" || !strings.Contains(d.Detail, "too many leases of this API key") {
 		t.Errorf("%d %+v", resp.StatusCode, d)
 	}
 }

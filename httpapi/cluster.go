@@ -37,7 +37,7 @@ func getRaftLeader(req *request) *problem {
 	}
 	req.setIndex(s.AppliedIndex)
 	if s.Leader == nil {
-		return &problem{code: raftnode.NoLeader, detail: "this sidecar knows of no Raft leader now"}
+		return &problem{code: raftnode.NoLeader, detail: "no Raft leader is currently known to this sidecar"}
 	}
 	return req.reply(&api.RaftLeader{RaftLeader: toRaftLeader(&s), Term: s.Term})
 }
@@ -45,7 +45,8 @@ func getRaftLeader(req *request) *problem {
 func clusterStatus(req *request) (raftnode.Status, *problem) {
 	if req.params.given.has(pConsistency) && req.params.consistency != locks.Local {
 		return raftnode.Status{}, &problem{code: api.InvalidConsistency, param: "consistency",
-			detail: "this call says what the sidecar last knew, so it can only be local; /readyz?quorum=1 asks for a Raft leader now"}
+			detail: "this endpoint returns the sidecar's last known state, so consistency must be local; " +
+				"use /readyz?quorum=1 to check for a live Raft leader"}
 	}
 	return req.api.node.Status(), nil
 }
@@ -75,8 +76,8 @@ func toRaftLeader(s *raftnode.Status) *api.MemberRef {
 func (req *request) requireClusterAdmin(what, command string) *problem {
 	switch {
 	case !req.admin:
-		return &problem{code: api.Forbidden, detail: "only administrators change the " + what +
-			": use the socket admin.sock in the sidecar's data directory, or " + command}
+		return &problem{code: api.Forbidden, detail: "only administrators can change the " + what +
+			"; use the admin.sock socket in the sidecar's data directory, or " + command}
 	case !req.key.AllowsAllNames():
 		return req.outOfScopeProblem(what)
 	}
@@ -86,11 +87,11 @@ func (req *request) requireClusterAdmin(what, command string) *problem {
 // changeLimits updates the given limits and returns the limits now in effect. Lowering a limit only causes new leases
 // to be rejected.
 func changeLimits(req *request) *problem {
-	if p := req.requireClusterAdmin("limits of the group", "sidelock limits"); p != nil {
+	if p := req.requireClusterAdmin("cluster limits", "sidelock limits"); p != nil {
 		return p
 	}
 	if minTTL := req.api.node.MinTTL(); req.params.given.has(pMinTTL) && req.params.minTTL < minTTL {
-		return invalidParam(pMinTTL, fmt.Sprintf("the --raft-timing of this group needs at least %v", minTTL))
+		return invalidParam(pMinTTL, fmt.Sprintf("this cluster's --raft-timing requires at least %v", minTTL))
 	}
 	out, p := req.execute(lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MinTTL: req.params.minTTL,
 		MaxLeases: req.params.maxLeases, MaxBytes: req.params.maxStateMiB << 20}})
@@ -109,7 +110,7 @@ func changeLimits(req *request) *problem {
 // removeMember removes a member from the cluster at an administrator's request. It is intended for members that have
 // failed permanently. A removed member that is still running continues as a proxy.
 func removeMember(req *request) *problem {
-	if p := req.requireClusterAdmin("members of the group", "sidelock remove"); p != nil {
+	if p := req.requireClusterAdmin("cluster membership", "sidelock remove"); p != nil {
 		return p
 	}
 	id := req.gin.Param("id")

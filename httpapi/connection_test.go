@@ -87,7 +87,7 @@ func TestAcquire_ClientHalfCloses_ReturnsOutcomeUnknown(t *testing.T) {
 	w := httptest.NewRecorder()
 	httpapi.New(httpapi.Config{Node: node}).Handler().ServeHTTP(w, formRequest("POST", "/v1/locks/a", "").WithContext(ctx))
 	if got := w.Body.String(); !strings.Contains(got, "outcome_unknown") ||
-		!strings.Contains(got, "it may have happened") {
+		!strings.Contains(got, "request may have been applied") {
 		t.Errorf("answered %s", got)
 	}
 }

@@ -46,8 +46,8 @@ func (req *request) readBody() ([]byte, *problem) {
 		if reservation == nil {
 			req.gin.Writer.Header().Set("Connection", "close")
 			return nil, &problem{code: raftnode.Overloaded,
-				detail: "nothing happened; this sidecar reads as many large requests as its memory allows; " +
-					"try again a little later"}
+				detail: "request was not applied: this sidecar has reached its memory limit for large requests; " +
+					"retry later"}
 		}
 		if req.route.hasFlag(largeBody) {
 			req.reservation = reservation
@@ -83,15 +83,15 @@ func bodyErrToProblem(err error) *problem {
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return invalidRequest("", "the request did not arrive within %v", ReadTimeout)
+		return invalidRequest("", "timed out after %v reading the request", ReadTimeout)
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return invalidRequest("", "the body is shorter than announced")
+		return invalidRequest("", "request body is shorter than its declared length")
 	}
-	return invalidRequest("", "the body cannot be read")
+	return invalidRequest("", "failed to read the request body")
 }
 
 func bodyTooLargeProblem(maxBytes int64) *problem {
-	return &problem{code: api.BodyTooLarge, detail: fmt.Sprintf("a body of this call may have %d bytes", maxBytes)}
+	return &problem{code: api.BodyTooLarge, detail: fmt.Sprintf("request body exceeds the limit of %d bytes", maxBytes)}
 }
 
 // mediaType returns the media type of the body, either formType or jsonType.
@@ -141,7 +141,7 @@ func (d *paramDecoder) decodeBody(h http.Header, body []byte) *problem {
 		return d.decodeJSON(body)
 	}
 	if bytes.HasPrefix(bytes.TrimSpace(body), []byte("{")) { // curl -d labels every body as a form
-		return invalidRequest("", "the body is JSON and was sent as a form: add the header Content-Type: %s", jsonType)
+		return invalidRequest("", "request body is JSON but was sent as a form; add the header Content-Type: %s", jsonType)
 	}
 	return d.decodeForm(string(body), "form")
 }
@@ -151,7 +151,7 @@ func (d *paramDecoder) lookup(name string) (*param, *problem) {
 	for _, p := range paramRegistry {
 		if p.name == name && d.allowed.has(p) {
 			if d.seen.has(p) {
-				return p, invalidRequest(name, "parameter %s is given twice", name)
+				return p, invalidRequest(name, "duplicate parameter %s", name)
 			}
 			d.seen |= p.bit
 			d.params.given |= p.bit
@@ -176,12 +176,12 @@ func (d *paramDecoder) addMetadata(key, value string) *problem {
 	d.params.given |= pMetadata.bit
 	for _, p := range d.params.metadata {
 		if p.Key == key {
-			return invalidRequest("metadata", "parameter metadata.%s is given twice", quoteInput(key))
+			return invalidRequest("metadata", "duplicate parameter metadata.%s", quoteInput(key))
 		}
 	}
 	// Check the size here as well as in finish, because it also bounds the loop above.
 	if d.metaSize += len(key) + len(value); d.metaSize > lease.MaxMetadataBytes {
-		return invalidParam(pMetadata, fmt.Sprintf("keys and values may have %d bytes together", lease.MaxMetadataBytes))
+		return invalidParam(pMetadata, fmt.Sprintf("keys and values must not exceed %d bytes in total", lease.MaxMetadataBytes))
 	}
 	d.params.metadata = append(d.params.metadata, lease.Pair{Key: key, Value: value})
 	return nil
@@ -190,16 +190,16 @@ func (d *paramDecoder) addMetadata(key, value string) *problem {
 // finish validates the combination of parameters after all of them have been read.
 func (d *paramDecoder) finish() *problem {
 	if d.params.given.has(pLimit) && d.params.given.has(pMode) {
-		return invalidParam(pLimit, "give limit or mode, not both: exclusive is limit=1, shared is no limit")
+		return invalidParam(pLimit, "pass limit or mode, not both: exclusive means limit=1, and shared means no limit")
 	}
 	if d.params.given&newParamSet(pAttempts, pNext) != 0 && !d.params.given.has(pRound) {
-		return invalidParam(pRound, "attempts and next belong to a round: give round=NAME too")
+		return invalidParam(pRound, "attempts and next require a round; also pass round=NAME")
 	}
 	if d.params.given.has(pRound) && d.params.given&newParamSet(pLimit, pMode) != 0 && d.params.limit != 1 {
-		return invalidParam(pRound, "a round needs an exclusive lock: leave out limit and mode")
+		return invalidParam(pRound, "a round requires an exclusive lock; omit limit and mode")
 	}
 	if d.params.given.has(pExit) && d.params.trueFlags.has(pUnused) {
-		return invalidParam(pExit, "give exit or unused, not both: a job that has an exit code has run")
+		return invalidParam(pExit, "pass exit or unused, not both: an exit code means that the job has run")
 	}
 	slices.SortFunc(d.params.metadata, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
 	if f := lease.ValidateMetadata(d.params.metadata); f != nil {
@@ -211,12 +211,12 @@ func (d *paramDecoder) finish() *problem {
 func (d *paramDecoder) decodeForm(s, where string) *problem {
 	pairs, err := url.ParseQuery(s)
 	if err != nil {
-		return invalidRequest("", "the %s is not well escaped: %v", where, err)
+		return invalidRequest("", "the %s is not correctly URL-encoded: %v", where, err)
 	}
 	for name, list := range pairs {
 		for _, value := range list {
 			if !utf8.ValidString(name) || !utf8.ValidString(value) {
-				return invalidRequest("", "the %s has a parameter that is not UTF-8", where)
+				return invalidRequest("", "the %s has a parameter that is not valid UTF-8", where)
 			}
 			if len(s) > maxSmallBodyBytes { // do not let a substring pin the whole text in memory while the request blocks
 				name, value = strings.Clone(name), strings.Clone(value)
@@ -231,7 +231,8 @@ func (d *paramDecoder) decodeForm(s, where string) *problem {
 
 func (d *paramDecoder) unknownParamProblem(name string) *problem {
 	known := strings.Join(d.allowed.names(), ", ")
-	return invalidRequest(truncateInput(name), "there is no parameter %s; this call takes %s", quoteInput(name), cmp.Or(known, "none"))
+	return invalidRequest(truncateInput(name), "unknown parameter %s; this endpoint accepts %s",
+		quoteInput(name), cmp.Or(known, "none"))
 }
 
 func quoteInput(s string) string { return strconv.QuoteToGraphic(truncateInput(s)) }
@@ -289,7 +290,7 @@ func (d *paramDecoder) decodeJSONMember(name string, value jsontext.Value) *prob
 	kind := value.Kind()
 	switch {
 	case kind == 'n':
-		return invalidRequest(name, "parameter %s is null; leave it out instead", name)
+		return invalidRequest(name, "parameter %s is null; omit it instead", name)
 	case strings.IndexByte(def.shape.kinds, byte(kind)) < 0:
 		return invalidParam(def, def.shape.want)
 	case def == pMetadata:
@@ -311,7 +312,7 @@ func (d *paramDecoder) decodeMetadata(object jsontext.Value) *problem {
 	}
 	for key, value := range pairs {
 		if value == nil {
-			return invalidRequest("metadata", "metadata %s is null; leave it out instead", quoteInput(key))
+			return invalidRequest("metadata", "metadata %s is null; omit it instead", quoteInput(key))
 		}
 		if p := d.addMetadata(key, *value); p != nil {
 			return p

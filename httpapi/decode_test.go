@@ -48,11 +48,11 @@ func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
 
 func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 	for _, tc := range []struct{ query, body, param, detail string }{
-		{"tll=1s", "", "tll", `there is no parameter "tll"`},
-		{"TTL=1s", "", "TTL", "this call takes owner, ttl"},
+		{"tll=1s", "", "tll", `unknown parameter "tll"`},
+		{"TTL=1s", "", "TTL", "this endpoint accepts owner, ttl"},
 		{"ttl=15", "", "ttl", "15 needs a unit: 15s"},
-		{"ttl=15s&ttl=15s", "", "ttl", "ttl is given twice"},
-		{"ttl=15s", `{"ttl":"15s"}`, "ttl", "ttl is given twice"},
+		{"ttl=15s&ttl=15s", "", "ttl", "duplicate parameter ttl"},
+		{"ttl=15s", `{"ttl":"15s"}`, "ttl", "duplicate parameter ttl"},
 		{"", `{"ttl":null}`, "ttl", "ttl is null"},
 		{"", `{"owner":"a` + "\xff" + `"}`, "", "owner"},
 		{"", `{"ttl":15}`, "ttl", "string in JSON"},
@@ -60,7 +60,7 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 		{"", `{"ttl":"15s"} x`, "", "after top-level value"},
 		{"wait", "", "wait", "is not a duration"},
 		{"ttl=1s;wait=1s", "", "", "semicolon"},
-		{"metadata.a=1&metadata.a=1", "", "metadata", "metadata.\"a\" is given twice"},
+		{"metadata.a=1&metadata.a=1", "", "metadata", "duplicate parameter metadata.\"a\""},
 		{"limit=1&mode=shared", "", "limit", "not both"},
 	} {
 		_, p := decodeString(tc.query, jsonType, tc.body, allParams)

@@ -41,52 +41,52 @@ var codeInfos = map[lease.Code]codeInfo{
 	api.InvalidWait:        {400, ""},
 	api.InvalidMode:        {400, ""},
 	api.InvalidConsistency: {400, ""},
-	api.Unauthenticated:    {401, "give an API key of this sidecar's: the header Authorization: Bearer KEY"},
-	api.Forbidden:          {403, "this call is not available here"},
-	api.HostNotAllowed:     {403, "the Host header must be localhost, an IP address, or a name of --allow-host"},
-	api.CrossOrigin:        {403, "this looks like a request from a web page of another origin"},
-	api.NotFound:           {404, "the API is at --api-addr, and GET / lists its calls; names cannot contain /"},
-	api.NoValue:            {404, "nobody has written a value under this name, or it was deleted"},
-	api.MethodNotAllowed:   {405, "the Allow header lists the methods of this path"},
-	lease.NotHolder:        {409, "the lease is alive and does not hold this name: stop the work that relied on it"},
-	lease.TokenRequired:    {409, "the lease is explicit: name the grant to release by its token"},
+	api.Unauthenticated:    {401, "missing API key; send the header Authorization: Bearer KEY"},
+	api.Forbidden:          {403, "this operation is not allowed here"},
+	api.HostNotAllowed:     {403, "the Host header must be localhost, an IP address, or a name listed in --allow-host"},
+	api.CrossOrigin:        {403, "cross-origin browser requests are not allowed"},
+	api.NotFound:           {404, "the API is at --api-addr, and GET / lists its endpoints; names cannot contain /"},
+	api.NoValue:            {404, "no value has been written under this name, or it was deleted"},
+	api.MethodNotAllowed:   {405, "see the Allow header for the methods that this path supports"},
+	lease.NotHolder:        {409, "the lease is active but does not hold this name; stop the work that relied on it"},
+	lease.TokenRequired:    {409, "the lease is explicit; pass the token of the grant to release"},
 	api.NoSuchMember: {404,
-		"GET /v1/cluster lists the members and their IDs; one that was removed already is not among them"},
-	api.NotAMember: {409, "an agent is no member of the group: stop it, and it is gone"},
+		"member not found, or already removed; GET /v1/cluster lists the members and their IDs"},
+	api.NotAMember: {409, "an agent is not a cluster member; to remove it, just stop it"},
 	api.LastVoter: {409,
-		"the group would be gone with its last voter; stop the sidecar, or start others that join the group first"},
+		"removing the last voter would destroy the cluster; stop the sidecar instead, or first join other nodes to the cluster"},
 	api.NoMajorityLeft: {409,
-		"without it the voters that are healthy would be no majority: bring others back first, or, if they " +
-			"are lost for good, use sidelock recover"},
-	lease.RoundDone: {409, "somebody has done this round of the job; GET the lock to see who and when"},
+		"the remaining healthy voters would not form a quorum; bring other voters back first or, if they " +
+			"are permanently lost, use sidelock recover"},
+	lease.RoundDone: {409, "this round of the job is already done; GET the lock to see who ran it and when"},
 	lease.RoundFailed: {409,
-		"this round of the job failed, or its holder was lost, and it may not run again; GET the lock to see more"},
+		"this round of the job failed, or its holder was lost, and it may not run again; GET the lock for details"},
 	lease.LeaseEnded: {410,
-		"stop the work that relied on this lease, and acquire anew without a lease ID or with a new one"},
-	lease.StaleToken:         {412, "no present holder has this token"},
-	lease.ValueChanged:       {412, "somebody has written or deleted the value since: read it again, and decide anew"},
-	api.BodyTooLarge:         {413, "send less"},
-	api.UnsupportedMediaType: {415, "a body is read as " + formType + " or " + jsonType + ", in UTF-8"},
+		"stop the work that relied on this lease, and acquire again with a new lease ID or without one"},
+	lease.StaleToken:         {412, "no current holder has this token"},
+	lease.ValueChanged:       {412, "the value has since been changed or deleted; read it again before retrying"},
+	api.BodyTooLarge:         {413, "send a smaller request body"},
+	api.UnsupportedMediaType: {415, "the request body must be " + formType + " or " + jsonType + ", in UTF-8"},
 	lease.LeaseMismatch: {422,
-		"this lease was made with other parameters or belongs to another name: repeat a call unchanged, or " +
+		"this lease was created with different parameters or for another name; retry the original request unchanged, or " +
 			"use a new lease ID"},
-	lease.LockHeld:       {423, "give wait=30s to stand in line, or try again later"},
-	lease.WaitTimeout:    {423, "the request has left the queue; try again, or wait longer"},
-	lease.TooManyWaiters: {429, "the queue of this name is full"},
-	lease.TooManyLeases:  {429, "the group is at its limit; leases end by release or expiry"},
-	lease.QuotaExceeded:  {429, "the API key has as many leases as it may: release some, or raise its max_leases"},
-	lease.ValuesFull:     {429, "delete values that nobody needs; locks are granted as before"},
-	raftnode.Overloaded:  {429, "nothing happened; try again a little later"},
-	api.SidecarFull: {429, "nothing happened; this sidecar, or this caller's share of it, has no room for another " +
-		"request or stream; ask another sidecar; renewals and releases are still served"},
-	api.Internal:      {500, "nothing happened; the log of this sidecar says more"},
-	api.NotLeading:    {503, "another candidate leads, or none does, or this sidecar can no longer be sure"},
-	raftnode.NoLeader: {503, "nothing happened; the group has no Raft leader, or none that can be reached"},
-	raftnode.NoQuorum: {503, "nothing happened; the Raft leader could not reach a majority"},
-	raftnode.NotReady: {503, "nothing happened; this sidecar has not joined or caught up yet"},
-	raftnode.Draining: {503, "nothing happened; this sidecar takes no new acquires, ask another one"},
+	lease.LockHeld:       {423, "pass wait=30s to queue for the lock, or retry later"},
+	lease.WaitTimeout:    {423, "the request timed out and was removed from the queue; retry, or pass a longer wait"},
+	lease.TooManyWaiters: {429, "the wait queue for this name is full"},
+	lease.TooManyLeases:  {429, "the cluster has reached its limit; retry after leases are released or expire"},
+	lease.QuotaExceeded:  {429, "the API key has reached its lease quota; release some leases, or raise its max_leases"},
+	lease.ValuesFull:     {429, "delete unused values; locks can still be acquired"},
+	raftnode.Overloaded:  {429, "request was not applied; retry later"},
+	api.SidecarFull: {429, "request was not applied: this sidecar has reached its total or per-caller limit on " +
+		"requests and streams; try another sidecar; renewals and releases are still served"},
+	api.Internal:      {500, "request was not applied; see this sidecar's log for details"},
+	api.NotLeading:    {503, "another candidate is the leader, there is no leader, or this sidecar cannot confirm leadership"},
+	raftnode.NoLeader: {503, "request was not applied: the cluster has no Raft leader, or the leader is unreachable"},
+	raftnode.NoQuorum: {503, "request was not applied: the Raft leader could not reach a quorum"},
+	raftnode.NotReady: {503, "request was not applied: this sidecar has not joined the cluster or caught up yet"},
+	raftnode.Draining: {503, "request was not applied: this sidecar is not accepting new acquires; try another sidecar"},
 	raftnode.OutcomeUnknown: {504,
-		"it may have happened; repeat the call, with the same lease, to learn and to settle it"},
+		"request may have been applied; retry with the same lease ID to resolve its outcome"},
 }
 
 // codeLabel returns the value of the "code" label in metrics.
@@ -173,30 +173,30 @@ func (p *problem) rejectionMessage() string {
 	}
 	switch r.Detail {
 	case lease.DetailOtherResource:
-		return "this lease belongs to another name; make one with POST /v1/leases to hold several"
+		return "this lease belongs to another name; to hold several names, create a lease with POST /v1/leases"
 	case lease.DetailExplicitLease:
-		return "a hold, and several locks at once, need a lease of their own, not one made with POST /v1/leases"
+		return "holds and multi-lock requests require their own lease, not one created with POST /v1/leases"
 	case lease.DetailMaxClaims:
-		return fmt.Sprintf("one lease holds and waits for at most %d names; make another one", lease.MaxClaims)
+		return fmt.Sprintf("a lease can hold or wait for at most %d names; create another lease", lease.MaxClaims)
 	case lease.DetailMaxLeases, lease.DetailMaxBytes:
-		return "the group has its limit of " + lease.DescribeLimit(r.Detail, r.Max)
+		return "the cluster has reached its limit of " + lease.DescribeLimit(r.Detail, r.Max)
 	case lease.DetailMaxTombstones:
-		return "the group has its limit of " + lease.DescribeLimit(r.Detail, r.Max) +
-			": try again later, or take many locks with one lease"
+		return "the cluster has reached its limit of " + lease.DescribeLimit(r.Detail, r.Max) +
+			"; retry later, or use one lease for many locks"
 	case lease.DetailKeyTombstones:
-		return "this API key has ended too many leases in the last minute: try again later, or take many locks with one lease"
+		return "too many leases of this API key were released or expired in the last minute; " +
+			"retry later, or use one lease for many locks"
 	case lease.DetailKeyRounds:
-		return "this API key has used too many locks for rounds, which are remembered for 400 days each: " +
+		return "this API key has used too many locks for rounds, which are retained for 400 days each; " +
 			"use one lock for all rounds of a job"
 	case lease.DetailMaxRounds:
-		return fmt.Sprintf("the group remembers the rounds of %d locks for 400 days each, and has no room for another lock: "+
+		return fmt.Sprintf("the cluster has reached its limit of %d locks with rounds, which are retained for 400 days each; "+
 			"use one lock for all rounds of a job", r.Max)
 	case lease.DetailValueDeleted:
 		return fmt.Sprintf("the value was deleted during this grant, so this write was rejected as a possible "+
 			"delayed duplicate; to write a new value, pass version=%d", r.Version)
 	case lease.DetailKeyValueBytes:
-		return "the values of this API key take as much room as is left for those of all others: " +
-			"delete some that nobody needs"
+		return "this API key's values use as much space as remains for all other keys; delete unused values"
 	}
 	name := "the lock"
 	if r.NameIndex < len(p.names) {
@@ -204,30 +204,30 @@ func (p *problem) rejectionMessage() string {
 	}
 	switch {
 	case r.Code == lease.LockHeld && len(r.Holders) == 0:
-		return name + " is free, but an earlier request waits for it and another lock at once"
+		return name + " is free, but an earlier multi-lock request is queued for it"
 	case r.Code == lease.LockHeld && len(p.names) > 1:
-		return name + " is taken, and the request needs all its locks at once"
+		return name + " is held, and the request must acquire all of its locks atomically"
 	case r.Code == lease.NotHolder && r.State == lease.Waiting:
-		return "this lease still waits in line"
+		return "this lease is still queued"
 	case r.Code == lease.StaleToken && r.Token != 0:
-		return "this lease has the name by another grant, or waits for it"
+		return "this lease holds the name under a different token, or is queued for it"
 	case r.Code == lease.ValueChanged && r.Version == 0:
-		return "nothing happened: the lock has no value now; version=0 writes the first one"
+		return "request was not applied: the lock currently has no value; pass version=0 to create one"
 	case r.Code == lease.ValueChanged:
-		return fmt.Sprintf("nothing happened: the value has version %d now; read it again, and decide anew", r.Version)
+		return fmt.Sprintf("request was not applied: the value is now at version %d; read it again before retrying", r.Version)
 	case r.Code == lease.ValuesFull:
-		return fmt.Sprintf("the values of all locks may take %d bytes together: delete some that nobody needs, "+
-			"or raise max_state_mib, of which they may take a quarter", r.Max)
+		return fmt.Sprintf("lock values are limited to %d bytes in total; delete unused values, "+
+			"or raise max_state_mib (values may use a quarter of it)", r.Max)
 	case len(p.names) > 1 && r.Code == lease.InvalidLimit:
-		return "several locks at once are exclusive: leave out " + r.Param
+		return "multi-lock requests are always exclusive; omit " + r.Param
 	case r.Code == lease.InvalidRound:
-		return "a round needs one exclusive lock: leave out names, limit and mode"
+		return "a round requires a single exclusive lock; omit names, limit and mode"
 	case r.Code == lease.InvalidTTL && r.MinTTL > 0:
-		return fmt.Sprintf("ttl must be at least %v in this group", r.MinTTL)
+		return fmt.Sprintf("ttl must be at least %v in this cluster", r.MinTTL)
 	case r.Code == lease.LeaseMismatch && r.Param != "":
-		return "this lease was made with another " + r.Param
+		return "this lease was created with a different " + r.Param
 	case r.Code == lease.LeaseEnded && r.Reason == lease.NotEnded:
-		return "no such lease, or it ended long ago"
+		return "lease not found; it never existed, or it expired or was released long ago"
 	}
 	return ""
 }

@@ -21,18 +21,18 @@ func TestRejectionMessage_EveryDetail_HasMessage(t *testing.T) {
 
 func TestRejectionMessage_MultiLock_NamesHeldLock(t *testing.T) {
 	p := &problem{result: &lease.Result{Code: lease.LockHeld, NameIndex: 1}, names: []string{"a", "b"}}
-	if got, want := p.rejectionMessage(), "b is free, but an earlier request waits for it and another lock at once"; got != want {
+	if got, want := p.rejectionMessage(), "b is free, but an earlier multi-lock request is queued for it"; got != want {
 		t.Errorf("%q", got)
 	}
 	p.result.Holders = make([]lease.Holder, 1)
-	if got, want := p.rejectionMessage(), "b is taken, and the request needs all its locks at once"; got != want {
+	if got, want := p.rejectionMessage(), "b is held, and the request must acquire all of its locks atomically"; got != want {
 		t.Errorf("%q", got)
 	}
 }
 
 func TestRejectionMessage_MultiLockWithLimit_NamesParameter(t *testing.T) {
 	p := &problem{result: &lease.Result{Code: lease.InvalidLimit, Param: "limit"}, names: []string{"a", "b"}}
-	if got, want := p.rejectionMessage(), "several locks at once are exclusive: leave out limit"; got != want {
+	if got, want := p.rejectionMessage(), "multi-lock requests are always exclusive; omit limit"; got != want {
 		t.Errorf("%q", got)
 	}
 }

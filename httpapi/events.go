@@ -47,7 +47,7 @@ func streamEvents(req *request) *problem {
 	cancelSubscribe()
 	switch {
 	case errors.Is(err, raftnode.ErrNoReplica) && req.relayed:
-		return &problem{code: raftnode.NotReady, detail: "this sidecar is no longer a member of the group"}
+		return &problem{code: raftnode.NotReady, detail: "this sidecar is no longer a member of the cluster"}
 	case errors.Is(err, raftnode.ErrNoReplica):
 		return relayEvents(req, ctx)
 	case err != nil:

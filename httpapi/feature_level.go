@@ -20,7 +20,8 @@ func (a *API) checkFeatureLevel(op string, given paramSet) *problem {
 	}
 	for _, name := range append(given.names(), op) {
 		if a.needsHigherLevel(name) {
-			return invalidRequest(name, "%s needs sidelock %s: it works a day after the last sidecar was upgraded; see `sidelock status`",
+			return invalidRequest(name,
+				"%s requires sidelock %s and becomes available one day after the last node is upgraded; see `sidelock status`",
 				name, requiredLevel[name].Release())
 		}
 	}

@@ -131,7 +131,7 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 				close(waits)
 				<-ctx.Done()
 				causes <- context.Cause(ctx)
-				return &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "the caller hung up", Err: ctx.Err()}
+				return &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
 			}
 			node := newFakeNode()
 			node.acquire = func(ctx context.Context, command lease.Command, _ time.Duration) (locks.TimedResult, error) {
@@ -172,7 +172,7 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 			openAPIChecker(t).Validate(t, r, resp)
 			d := decodeProblem(t, resp)
 			if resp.StatusCode != c.status || d.Code != c.code ||
-				!strings.Contains(d.Detail, "was removed, or given other rights") || c.status == 504 && d.Lease == "" {
+				!strings.Contains(d.Detail, "was removed, or had its permissions changed") || c.status == 504 && d.Lease == "" {
 				t.Errorf("%d %+v", resp.StatusCode, d)
 			}
 		})

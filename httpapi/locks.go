@@ -101,7 +101,7 @@ func (k *resourceKind) renew(req *request) *problem {
 func (k *resourceKind) get(req *request) *problem {
 	if req.params.given.has(pWait) && !req.params.given.has(pIndex) {
 		return invalidParam(pIndex,
-			"wait goes with index: the one of the last answer, so that a change in between is not missed")
+			"wait requires index; pass the index of the last response so that no change is missed")
 	}
 	result, p := k.queryResource(req, lease.QueryResource)
 	if p != nil {
@@ -140,8 +140,8 @@ func (k *resourceKind) queryResource(req *request, query lease.QueryKind) (lease
 // claimCommand returns the command that renews or releases a lease's claim on a resource.
 func (k *resourceKind) claimCommand(req *request, op lease.Op) (lease.Command, *problem) {
 	if req.params.lease == "" {
-		return lease.Command{}, invalidParam(pLease, "give the lease that the acquire returned: lease=…, or the header "+
-			leaseHeader)
+		return lease.Command{}, invalidParam(pLease,
+			"lease is required; pass the ID returned by acquire as lease=… or in the header "+leaseHeader)
 	}
 	c := lease.Command{Op: op, Space: k.space, Name: req.name, Lease: req.params.lease, Token: req.params.token,
 		NotStarted: req.params.trueFlags.has(pUnused)}
@@ -172,11 +172,11 @@ func (k *resourceKind) release(req *request) *problem {
 func (k *resourceKind) forceRelease(req *request) *problem {
 	if !req.admin && !req.keyRequired {
 		return &problem{code: api.Forbidden,
-			detail: "only administrators end the grant of another client: " +
-				"use the socket admin.sock in the sidecar's data directory, or sidelock release --force"}
+			detail: "only administrators can release another client's grant; " +
+				"use the admin.sock socket in the sidecar's data directory, or sidelock release --force"}
 	}
 	if !req.params.given.has(pReason) {
-		return invalidParam(pReason, "say why, for the former holder: reason=…")
+		return invalidParam(pReason, "reason is required and is reported to the former holder; pass reason=…")
 	}
 	out, p := req.execute(lease.Command{Op: lease.OpForceRelease, Space: k.space, Name: req.name, Token: req.params.token,
 		Message: req.params.reason, Immediate: req.params.trueFlags.has(pImmediate)})
@@ -247,7 +247,7 @@ func restrictToRange(query *lease.Query, span keys.NameRange) bool {
 
 func checkNames(names []string) (sorted []string, msg string) {
 	if len(names) > lease.MaxMultiLock {
-		return nil, fmt.Sprintf("at most %d locks at once", lease.MaxMultiLock)
+		return nil, fmt.Sprintf("at most %d locks can be acquired in one request", lease.MaxMultiLock)
 	}
 	for _, name := range names {
 		if f := lease.ValidateName(name); f != nil {
@@ -256,7 +256,7 @@ func checkNames(names []string) (sorted []string, msg string) {
 	}
 	slices.Sort(names)
 	if len(slices.Compact(slices.Clone(names))) < len(names) {
-		return nil, "a name is given twice"
+		return nil, "duplicate lock name"
 	}
 	return names, ""
 }
@@ -272,7 +272,7 @@ func acquireMulti(req *request) *problem {
 // prepareMultiLock validates a multi-lock request and makes the first lock the request's resource name.
 func (req *request) prepareMultiLock() *problem {
 	if len(req.params.names) == 0 {
-		return invalidParam(pNames, "say which locks to take at once: names=a,b")
+		return invalidParam(pNames, "names is required; list the locks to acquire as names=a,b")
 	}
 	for _, name := range req.params.names {
 		if !req.key.AllowsName(name) {
@@ -280,8 +280,8 @@ func (req *request) prepareMultiLock() *problem {
 		}
 	}
 	if req.params.wait > lease.MaxMultiLockWait {
-		return invalidParam(pWait, fmt.Sprintf("for several locks at once, wait must be from 0s to %v: "+
-			"while this request waits for one of them, others cannot have the rest", lease.MaxMultiLockWait))
+		return invalidParam(pWait, fmt.Sprintf("must be from 0s to %v for a multi-lock request, "+
+			"because it blocks all of its locks while it is queued for any of them", lease.MaxMultiLockWait))
 	}
 	req.name = req.params.names[0]
 	return nil

@@ -21,7 +21,7 @@ func readyz(req *request) *problem {
 	req.setIndex(s.AppliedIndex)
 	switch {
 	case s.Draining:
-		return &problem{code: raftnode.Draining, detail: "this sidecar is stopping"}
+		return &problem{code: raftnode.Draining, detail: "this sidecar is shutting down"}
 	case !s.Ready:
 		return &problem{code: raftnode.NotReady, detail: s.NotReadyReason}
 	case req.params.trueFlags.has(pSettled) && s.RolloutBlocker != "":
@@ -47,7 +47,7 @@ func leaderHealth(req *request) *problem {
 
 func metricsPage(req *request) *problem {
 	if !req.key.AllowsAllNames() {
-		return req.outOfScopeProblem("metrics, which can name every lock")
+		return req.outOfScopeProblem("metrics, which can include any lock name")
 	}
 	if req.api.config.MetricsHandler == nil {
 		return notFound(req)

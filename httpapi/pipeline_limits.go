@@ -9,12 +9,12 @@ import (
 // for as long as it waits for or holds a lock.
 
 // tooManyRunning is the error detail for a new lock request that exceeds MaxRunningPerPipeline or the Running limit.
-const tooManyRunning = "nothing happened; too many calls for new locks are under way; " +
-	"await some answers before you send more"
+const tooManyRunning = "request was not applied: too many acquire requests are in flight; " +
+	"wait for some responses before sending more"
 
 // tooManyTracked is the error detail for a request that exceeds the Waiting or Held limit.
-const tooManyTracked = "this sidecar, or this caller's share of it, has no room for another lock that is " +
-	"waited for or held through a pipeline; nothing happened"
+const tooManyTracked = "request was not applied: this sidecar has reached its total or per-caller limit on " +
+	"locks held or queued through pipelines"
 
 // acquireRunning counts a request as running. If the pipeline is at its limit, a request for a new lock is rejected
 // rather than blocked, so that the reader can reach any renewals behind it. Other requests block until a slot is
@@ -63,7 +63,7 @@ func (p *pipeline) track(pr *pipelineRequest, limit *admission.Limiter) *problem
 	defer p.mu.Unlock()
 	if p.tracked[pr.params.id] != nil {
 		ticket.Release()
-		return invalidRequest("id", "the call with this id still waits or holds its lock; give each call an id of its own")
+		return invalidRequest("id", "a request with this id is still queued or holding its lock; use a unique id for each request")
 	}
 	p.tracked[pr.params.id] = pr
 	pr.trackedTicket = ticket

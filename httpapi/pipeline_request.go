@@ -117,7 +117,7 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 		auditLog: p.req.auditLog, start: time.Now()}, seq: seq, operation: unknownOperation, resourceKind: lockKind}
 	var prob *problem
 	if tooLong {
-		prob = &problem{code: api.BodyTooLarge, detail: "a line is too long; nothing happened"}
+		prob = &problem{code: api.BodyTooLarge, detail: "request was not applied: line is too long"}
 	} else {
 		prob = pr.parse(line)
 	}
@@ -159,9 +159,9 @@ func (pr *pipelineRequest) parse(line []byte) *problem {
 	operation, known := pipelineOperations[pr.params.op]
 	switch {
 	case pr.params.id == 0:
-		return invalidRequest("id", "give each call an id, a number from 1: its answer has the same one")
+		return invalidRequest("id", "id is required and must be a positive integer; the response carries the same id")
 	case !known:
-		return invalidRequest("do", "say what to do: acquire, hold, resume, renew, release, alive or cancel")
+		return invalidRequest("do", "do must be one of acquire, hold, resume, renew, release, alive or cancel")
 	}
 	pr.operation = operation
 	return pr.checkParams()
@@ -175,29 +175,29 @@ func (pr *pipelineRequest) checkParams() *problem {
 	}
 	allowed := pr.operation.params | newParamSet(pID, pDo)
 	if pr.params.given&^allowed != 0 {
-		return invalidRequest("", "this call takes only %s", strings.Join(allowed.names(), ", "))
+		return invalidRequest("", "this operation accepts only %s", strings.Join(allowed.names(), ", "))
 	}
 	if pr.name = pr.params.name; !pr.operation.params.has(pName) {
 		return nil
 	}
 	if pr.resourceKind = kindOf(pr.params.kind); pr.resourceKind == electionKind {
 		if pr.params.given&newParamSet(pNames, pLimit, pMode, pRound) != 0 {
-			return invalidRequest("kind", "a call for an election has no names, limit, mode or round")
+			return invalidRequest("kind", "election requests do not accept names, limit, mode or round")
 		}
 		if pr.operation.class == classNewLock && !pr.operation.params.has(pValue) {
-			return invalidRequest("do", "a candidate campaigns with \"do\":\"hold\"")
+			return invalidRequest("do", "use \"do\":\"hold\" to campaign in an election")
 		}
 	} else if pr.params.given.has(pValue) {
-		return invalidParam(pValue, "only a candidate in an election has a value")
+		return invalidParam(pValue, "value is only valid for a candidate in an election")
 	}
 	if len(pr.params.names) > 0 {
 		if pr.name != "" {
-			return invalidRequest("names", "give name or names, not both")
+			return invalidRequest("names", "pass name or names, not both")
 		}
 		return pr.prepareMultiLock()
 	}
 	if pr.name == "" {
-		return invalidRequest("name", "say which lock or election: \"name\":\"NAME\"")
+		return invalidRequest("name", "name is required; specify the lock or election as \"name\":\"NAME\"")
 	}
 	if !pr.key.AllowsName(pr.name) {
 		return pr.outOfScopeProblem("name " + quoteInput(pr.name))
@@ -298,7 +298,7 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 // addResume adds a hold to the pending batch of resumes.
 func (p *pipeline) addResume(pr *pipelineRequest) *problem {
 	if pr.params.lease == "" {
-		return invalidRequest("lease", "give the lease that holds the lock or leads")
+		return invalidRequest("lease", "lease is required; pass the lease that holds the lock or leads the election")
 	}
 	c := pr.resourceKind.acquireCommand(&pr.request)
 	if prob := pr.authorizeCommand(&c); prob != nil {

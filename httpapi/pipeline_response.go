@@ -65,7 +65,7 @@ func (p *pipeline) writeResponse(pr *pipelineRequest, resp any) {
 func (p *pipeline) writeGrant(pr *pipelineRequest, validFor time.Duration) {
 	if validFor <= 0 {
 		p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
-			detail: "the lease could have expired before this answer was sent; repeat the call with the same lease"})
+			detail: "the lease may have expired before this response was sent; retry with the same lease ID"})
 		return
 	}
 	out := pr.result
@@ -130,7 +130,8 @@ func (p *pipeline) detachSuperseded(pr *pipelineRequest) {
 // writeOutcomeUnknown responds to a hold whose lease may still be waiting for the lock or holding it.
 func (p *pipeline) writeOutcomeUnknown(pr *pipelineRequest) {
 	p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
-		detail: "another call with this lease waits or holds, or this one is just being ended; repeat it with the same lease"})
+		detail: "another request with this lease is queued or holds the lock, or this request is being closed; " +
+			"retry with the same lease ID"})
 }
 
 // writeState writes the transitions of a hold that is not lost.
@@ -166,7 +167,7 @@ func (p *pipeline) writeLoss(pr *pipelineRequest, state *locks.HoldState) {
 		p.writeProblem(pr, &problem{code: lease.Code(state.Lost)})
 	default:
 		p.writeProblem(pr, &problem{code: lease.LeaseEnded, reason: string(state.Lost), why: state.Message,
-			detail: "the lease ended before it had the lock"})
+			detail: "the lease was terminated before the lock was granted"})
 	}
 	p.closeHold(pr, holdDetached)
 }

@@ -22,7 +22,8 @@ const scopeHeader = "Sidelock-Scope"
 // relayEvents relays a member's event stream to the client. It tries the members in turn for at most RequestTimeout.
 func relayEvents(req *request, ctx context.Context) *problem {
 	p := &problem{code: raftnode.NotReady,
-		detail: "this sidecar is an agent, and no member of the group could be reached that sends it events; ask another sidecar, or again shortly"}
+		detail: "this sidecar is an agent and could not reach a cluster member to relay events from; " +
+			"try another sidecar, or retry shortly"}
 	deadline := time.Now().Add(RequestTimeout)
 	for _, member := range req.api.node.EventSources() {
 		timeout := min(relayResponseTimeout, time.Until(deadline))
@@ -32,12 +33,13 @@ func relayEvents(req *request, ctx context.Context) *problem {
 		status, err := relayFrom(req, ctx, member, time.Now().Add(timeout))
 		switch {
 		case err != nil:
-			req.api.log.Debug("a member sends no events", "member", member, "err", err)
+			req.api.log.Debug("failed to relay events from member", "member", member, "err", err)
 		case status == http.StatusOK:
 			return nil
 		case status == http.StatusTooManyRequests:
 			p = &problem{code: raftnode.Overloaded,
-				detail: "the members of the group have no room for another event stream of an agent; ask one of them, or again shortly"}
+				detail: "the cluster members have reached their limit on event streams for agents; " +
+					"connect to a member directly, or retry shortly"}
 		}
 	}
 	return p

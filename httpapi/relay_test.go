@@ -103,7 +103,7 @@ func TestEvents_ProxyWithoutMember_ReturnsHint(t *testing.T) {
 	} {
 		w := getEvents(newProxyNode(dial, c.members...))
 		if w.Code != c.status || !strings.Contains(w.Body.String(), `"`+c.code+`"`) ||
-			!strings.Contains(w.Body.String(), "ask ") {
+			!strings.Contains(w.Body.String(), "retry shortly") {
 			t.Errorf("%v: %d %s", c.members, w.Code, w.Body)
 		}
 	}

@@ -147,7 +147,7 @@ func (req *request) reserveListMemory() *problem {
 	ctx := req.httpReq.Context()
 	if req.reservation = req.api.limits.Lists.Reserve(ctx, listReservationBytes, nil); req.reservation == nil || !req.api.limits.AwaitMemory(ctx) {
 		return &problem{code: raftnode.Overloaded,
-			detail: "nothing happened; this sidecar builds as many lists as its memory allows; try again a little later"}
+			detail: "request was not applied: this sidecar has reached its memory limit for list responses; retry later"}
 	}
 	return nil
 }
@@ -162,8 +162,8 @@ func (req *request) acquireSlot(l *admission.Limiter, detail string) (admission.
 }
 
 // tooManyWatches is the error detail for an event stream or blocking query that exceeds the Watches limit.
-const tooManyWatches = "this sidecar, or this caller's share of it, has no room for another event stream or long poll; " +
-	"close some, or ask another sidecar"
+const tooManyWatches = "this sidecar has reached its total or per-caller limit on event streams and long polls; " +
+	"close some, or try another sidecar"
 
 // readParams decodes and validates the parameters. For a blocking request, it also starts watching for a client
 // disconnect.
@@ -223,7 +223,7 @@ func (req *request) handlePanic(cause any) lease.Code {
 	if cause == http.ErrAbortHandler {
 		panic(cause)
 	}
-	req.api.log.Error("a handler panicked", "op", req.route.op, "cause", cause, "stack", string(debug.Stack()))
+	req.api.log.Error("recovered from panic in handler", "op", req.route.op, "cause", cause, "stack", string(debug.Stack()))
 	p := req.abortProblem(api.Internal)
 	if !req.gin.Writer.Written() {
 		req.reject(p)
@@ -371,7 +371,7 @@ func (req *request) setReadHeaders(info locks.ReadInfo) {
 // keyRevokedProblem returns the problem for a blocking request whose API key was revoked or changed.
 func (req *request) keyRevokedProblem() *problem {
 	p := req.abortProblem(api.Unauthenticated)
-	p.detail = "the API key of this request expired, was removed, or given other rights, while it waited"
+	p.detail = "the API key expired, was removed, or had its permissions changed while the request was waiting"
 	return p
 }
 
@@ -391,7 +391,7 @@ func (req *request) errToProblem(err error) *problem {
 			return p
 		}
 	}
-	req.api.log.Error("the node failed in an unexpected way", "op", req.route.op, "err", err)
+	req.api.log.Error("request failed with unexpected error", "op", req.route.op, "err", err)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return req.abortProblem(raftnode.NoQuorum)
 	}

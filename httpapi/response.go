@@ -41,12 +41,12 @@ func (req *request) setIndex(index uint64) {
 func (req *request) reject(p *problem) {
 	if p.code == clientGone { // the client may still be reading if it closed only its sending side
 		if p = req.abortProblem(raftnode.NoLeader); !req.proposed {
-			p.detail = "the caller closed its side of the connection, and the request was given up"
+			p.detail = "request was canceled because the client closed its side of the connection"
 		}
 	}
 	c, known := codeInfos[p.code]
 	if !known {
-		req.api.log.Error("a code has no status", "op", req.route.op, "code", string(p.code))
+		req.api.log.Error("no HTTP status defined for error code", "op", req.route.op, "code", string(p.code))
 		p = req.abortProblem(api.Internal)
 		c = codeInfos[p.code]
 	}
@@ -56,7 +56,7 @@ func (req *request) reject(p *problem) {
 		h["Www-Authenticate"] = bearerChallenge
 		h["Connection"] = []string{"close"} // do not spend time on anything else that the caller has sent
 	case api.Forbidden:
-		req.api.log.Debug("refused: the caller may not do this", "op", req.route.op, "key", req.key.Name,
+		req.api.log.Debug("rejected unauthorized request", "op", req.route.op, "key", req.key.Name,
 			"from", req.httpReq.RemoteAddr)
 	}
 	if s := p.retryAfter(c.status); s > 0 {
@@ -138,7 +138,7 @@ func (req *request) flush(b []byte, timeout time.Duration) error {
 		err = control.Flush()
 	}
 	if err != nil {
-		req.api.log.Debug("an answer was not taken", "op", req.route.op, "from", req.httpReq.RemoteAddr, "err", err)
+		req.api.log.Debug("failed to write response", "op", req.route.op, "from", req.httpReq.RemoteAddr, "err", err)
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func (c *Certificate) Load(chain, key []byte) error {
 	}
 	usages := pair.Leaf.ExtKeyUsage
 	if len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageServerAuth) && !slices.Contains(usages, x509.ExtKeyUsageAny) {
-		return errors.New("the certificate is not for servers: its extended key usage lacks serverAuth")
+		return errors.New("not a server certificate: its extended key usage does not include serverAuth")
 	}
 	notAfter, now := pair.Leaf.NotAfter, time.Now()
 	if c.current.Load() != nil && now.After(notAfter) && now.Before(c.NotAfter()) {
@@ -104,14 +104,14 @@ func (s *tlsConn) Write(b []byte) (int, error) {
 func (s *tlsConn) handshakeFailed(err error) {
 	if record, ok := errors.AsType[tls.RecordHeaderError](err); ok && record.Conn != nil {
 		writeTLSRequired(record.Conn)
-		err = errors.New("the client does not speak TLS")
+		err = errors.New("client is not using TLS")
 	}
-	s.log.Debug("a TLS handshake failed", "from", s.RemoteAddr().String(), "err", err)
+	s.log.Debug("TLS handshake failed", "from", s.RemoteAddr().String(), "err", err)
 }
 
 func writeTLSRequired(client io.Writer) {
 	var e jsonBuffer
-	p := problem{code: lease.InvalidRequest, detail: "this address speaks TLS: begin the URL with https://"}
+	p := problem{code: lease.InvalidRequest, detail: "this address requires TLS; use an https:// URL"}
 	e.encode(p.toAPI(codeInfos[p.code]))
 	resp := http.Response{
 		StatusCode: http.StatusBadRequest, ProtoMajor: 1, ProtoMinor: 1, Close: true,

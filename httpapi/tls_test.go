@@ -250,7 +250,7 @@ func TestTLS_RequiresTLS12AndHTTP1(t *testing.T) {
 	if _, err := dial(func(c *tls.Config) { c.RootCAs = x509.NewCertPool() }); err == nil {
 		t.Error("a client believed a certificate that nobody vouches for")
 	}
-	if !strings.Contains(server.log.String(), "a TLS handshake failed") {
+	if !strings.Contains(server.log.String(), "TLS handshake failed") {
 		t.Errorf("failed handshakes are not logged: %s", server.log)
 	}
 }

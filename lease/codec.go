@@ -21,7 +21,7 @@ func checkVersion(format, supported uint8) error {
 		return fmt.Errorf("format %d: %w", format, ErrNewer)
 	case format < supported:
 		return fmt.Errorf(
-			"format %d is from before the first release and is not read any more; move the data directory away: %w",
+			"format %d predates the first release and is no longer supported; move the data directory away: %w",
 			format, ErrCorrupt)
 	}
 	return nil

@@ -42,7 +42,7 @@ func (c *checker) checkTables() {
 		s.token)
 	latest := Time(0)
 	for e := range s.tombstones.all() {
-		c.require(e.reason != NotEnded && e.at >= latest && e.at <= s.clock, "recent ends are out of order")
+		c.require(e.reason != NotEnded && e.at >= latest && e.at <= s.clock, "tombstones are out of order")
 		latest = e.at
 	}
 	liveClaims, resourceClaims, archives := 0, 0, map[uint64]bool{} // claims counted by lease and by resource
@@ -63,22 +63,22 @@ func (c *checker) checkTables() {
 			archives[res.archive] = true
 		}
 	}
-	c.require(liveClaims == 0 && resourceClaims == s.claims.Len(), "%d places have no lease, and names have %d of %d places", liveClaims,
-		resourceClaims, s.claims.Len())
+	c.require(liveClaims == 0 && resourceClaims == s.claims.Len(), "%d claims have no lease; resources have %d of %d claims",
+		liveClaims, resourceClaims, s.claims.Len())
 	delete(archives, 0)
-	c.require(len(archives) == s.archives.Len(), "names have other archives than the state")
+	c.require(len(archives) == s.archives.Len(), "resource archives do not match the archive table")
 	for lock, r := range s.rounds.Scan {
 		c.name = lock
-		c.require(r.expiresAt > s.clock && r.expiresAt <= s.clock.Add(RoundHistoryTTL), "rounds are forgotten at another time")
+		c.require(r.expiresAt > s.clock && r.expiresAt <= s.clock.Add(RoundHistoryTTL), "round history expiry is out of range")
 		c.require(r.earlier.len() < MaxRetainedRounds && (r.latest.Name == "" || r.latest.State != Running),
-			"too many rounds, or one that runs is among those that have ended")
+			"too many rounds, or a running round is in the history")
 	}
 	for name, v := range s.values.Scan {
 		c.name = name
 		c.require(v.version != 0 && v.version <= Version(s.token) && v.index <= s.index && len(v.data) <= MaxLockValueBytes,
 			"a value is too large, or has a version or index from the future")
 		c.require(v.grantToken == 0 || s.currentGrant(name, v.grantToken).id != 0,
-			"a value should have ended with its grant")
+			"a value outlived its grant")
 	}
 	for id, sess := range s.sessions.Scan {
 		c.require(id <= s.lastSession && sess.lastUsed <= s.clock, "session %d is from the future", id)
@@ -89,13 +89,13 @@ func (c *checker) checkClaim(cl *claim) {
 	s := c.s
 	c.name, c.id = cl.name, cl.id
 	c.require(cl.space.valid() && cl.token <= s.token && cl.id <= s.serial && max(cl.grantedAt, cl.enqueuedAt, cl.endedAt) <= s.clock,
-		"a place is in no space, or has a token, serial or time from the future")
-	c.require(cl.expiresAt == 0 || cl.expiresAt > s.clock && cl.expiresAt <= s.clock.Add(MaxTTL), "a place ends at an impossible time")
+		"a claim has an invalid space, or a token, serial or time from the future")
+	c.require(cl.expiresAt == 0 || cl.expiresAt > s.clock && cl.expiresAt <= s.clock.Add(MaxTTL), "claim expiry is out of range")
 	if cl.endReason != NotEnded {
-		c.require(cl.token > 0 && cl.expiresAt > 0, "a place has ended, and waits or stays taken for ever")
+		c.require(cl.token > 0 && cl.expiresAt > 0, "a revoked claim has no token or never expires")
 	} else {
 		c.require(cl.expiresAt == 0 || cl.space == Locks && !cl.anyNotified(),
-			"a place ends before its lease, although no request waits")
+			"a claim expires before its lease, but is not an unacknowledged lock claim")
 	}
 }
 
@@ -104,9 +104,9 @@ func (c *checker) checkLease(r *leaseRecord) {
 	s := c.s
 	c.name, c.id = r.owner, 0
 	c.require(r.ttl > 0 && r.ttl <= MaxTTL && r.renewedAt <= s.clock && r.deadline > s.clock &&
-		r.deadline <= s.clock.Add(r.ttl), "a lease ends at an impossible time")
-	c.require(r.lockDelay == 0 || r.explicit && r.lockDelay > 0 && r.lockDelay < r.ttl, "a lease has an impossible lock delay")
-	c.require(r.explicit || r.claims != "", "an implicit lease has no place")
+		r.deadline <= s.clock.Add(r.ttl), "lease deadline is out of range")
+	c.require(r.lockDelay == 0 || r.explicit && r.lockDelay > 0 && r.lockDelay < r.ttl, "lock delay is out of range")
+	c.require(r.explicit || r.claims != "", "an implicit lease has no claim")
 	multiLock, linked := !r.explicit && r.claims.len() > 1, true
 	var first, last claim
 	for id := range r.claims.all() {
@@ -118,9 +118,9 @@ func (c *checker) checkLease(r *leaseRecord) {
 			(!multiLock || cl.space == Locks && cl.token == first.token && cl.via == first.via && cl.expiresAt == 0)
 		last = cl
 	}
-	c.require(linked, "places do not belong to their lease, or not to each other")
+	c.require(linked, "claims are inconsistent with their lease or with each other")
 	if linked && multiLock && first.token == 0 {
-		c.require(!s.canGrant(s.siblings(&first)), "several names leave a waiter waiting that they admit")
+		c.require(!s.canGrant(s.siblings(&first)), "a grantable multi-lock waiter is still queued")
 	}
 }
 
@@ -133,24 +133,24 @@ func (c *checker) checkResource(k resourceKey, res *resource) {
 	for id := range s.holdersOf(k, res) {
 		cl, _ := s.claims.Get(id)
 		c.require(cl.space == k.space && cl.name == k.name && cl.token > last,
-			"holders are of other names, or their tokens do not rise")
+			"holders belong to another resource, or their tokens are not increasing")
 		holders, last = holders+1, cl.token
 		if cl.limit > 0 && (minLimit == 0 || cl.limit < minLimit) {
 			minLimit = cl.limit
 		}
 	}
-	c.require(holders == res.holders && (holders > 0 || res.firstHolder == 0), "a name has another number of holders")
-	c.require(holders <= effectiveLimit(minLimit) && minLimit == res.minLimit, "a name has too many holders, or another limit")
+	c.require(holders == res.holders && (holders > 0 || res.firstHolder == 0), "holder count mismatch")
+	c.require(holders <= effectiveLimit(minLimit) && minLimit == res.minLimit, "too many holders, or limit mismatch")
 	for id := range s.queue.forResource(k) {
 		if cl, _ := s.claims.Get(id); waiting == 0 && !cl.multiLock {
-			c.require(!res.hasCapacity(cl.limit), "a name leaves a waiter waiting that it admits")
+			c.require(!res.hasCapacity(cl.limit), "a grantable waiter is still queued")
 		}
 		waiting++
 	}
-	c.require(waiting == res.waiting, "a name has another number of waiters")
+	c.require(waiting == res.waiting, "waiter count mismatch")
 	_, archived := s.archives.Get(res.archive)
 	c.require((res.idleSerial == 0) == res.inUse() && max(res.idleSerial, res.archive) <= s.serial && archived == (res.archive != 0),
-		"a name in use is free, or a free one in use, or it lacks its archive")
+		"a resource has an inconsistent idle state, or its archive is missing")
 }
 
 // checkDerived compares the derived data, which snapshots omit, with what a restored state would contain.
@@ -180,7 +180,7 @@ func (c *checker) checkDerived() {
 	b.addDeadlines()
 	want := b.s
 	for e := range s.tombstones.all() {
-		c.require(s.tombstones.find(e.lease) != nil, "a recent end is in no chain")
+		c.require(s.tombstones.find(e.lease) != nil, "a tombstone is missing from the index")
 	}
 	c.require(s.used == want.used, "totals are %+v and should be %+v", s.used, want.used)
 	c.require(maps.Equal(s.claimsByKey, want.claimsByKey) && maps.Equal(s.roundsByKey, want.roundsByKey) &&
@@ -191,12 +191,12 @@ func (c *checker) checkDerived() {
 	requireSameItems(c, "holders", s.holders.BTreeG, want.holders.BTreeG)
 	requireSameItems(c, "tagged holders", s.tagged.BTreeG, want.tagged.BTreeG)
 	requireSameItems(c, "limits", s.limits.BTreeG, want.limits.BTreeG)
-	requireSameItems(c, "places of ended grants", s.revoked, want.revoked)
+	requireSameItems(c, "revoked claims", s.revoked, want.revoked)
 	requireSameItems(c, "rounds", s.roundExpiries, want.roundExpiries)
 	c.require(slices.Equal(s.idle.Keys(), want.idle.Keys()) && slices.Equal(s.idle.Values(), want.idle.Values()),
-		"the order of free names is wrong")
+		"index of idle resources is inconsistent")
 }
 
 func requireSameItems[T comparable](c *checker, what string, got, want *btree.BTreeG[T]) {
-	c.require(slices.Equal(got.Items(), want.Items()), "the order of %s is wrong", what)
+	c.require(slices.Equal(got.Items(), want.Items()), "index of %s is inconsistent", what)
 }

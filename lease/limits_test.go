@@ -250,7 +250,7 @@ func TestHistory_OverBudget_HasNoGap(t *testing.T) {
 func TestLimitReached_EachLimit_MatchesRejection(t *testing.T) {
 	for want, limit := range map[string]func(*Settings){
 		"3 leases": func(s *Settings) { s.MaxLeases = 3 },
-		"4 leases that are alive or ended in the last minute": func(s *Settings) { s.MaxTombstones = 4 },
+		"4 leases that are active or ended within the last minute": func(s *Settings) { s.MaxTombstones = 4 },
 		"2800 bytes": func(s *Settings) { s.MaxBytes = 2800 },
 	} {
 		r := newFixture(t, limit)

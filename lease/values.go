@@ -290,7 +290,7 @@ func (c *Command) checkWrite() *ValidationError {
 // ValidateLockValue checks the size of a lock's value.
 func ValidateLockValue(data string) *ValidationError {
 	if len(data) > MaxLockValueBytes {
-		return &ValidationError{InvalidValue, "value", fmt.Sprintf("the value of a lock may have %d bytes, this one has %d",
+		return &ValidationError{InvalidValue, "value", fmt.Sprintf("lock value must be at most %d bytes, got %d",
 			MaxLockValueBytes, len(data))}
 	}
 	return nil

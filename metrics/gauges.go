@@ -14,11 +14,11 @@ const Unknown = -1
 // Gauges is a snapshot of a node's gauge values. Each field with a gauge tag is exported as a series of that name.
 // The tag nodes:"max" marks values that are the same on every node.
 type Gauges struct {
-	Ready            bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is not stopping and needs no operator."`
+	Ready            bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is not shutting down and needs no operator action."`
 	HasLeader        bool    `gauge:"raft_has_leader" help:"1 if this node knows a Raft leader."`
 	IsRaftLeader     bool    `gauge:"raft_is_leader" help:"1 if this node is the Raft leader."`
 	HealthyVoters    int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
-	FailureTolerance int     `gauge:"raft_failure_tolerance" help:"How many more voters may fail before the group stops. Absent if unknown." nodes:"max"`
+	FailureTolerance int     `gauge:"raft_failure_tolerance" help:"Number of additional voters that can fail before the cluster loses quorum. Absent if unknown." nodes:"max"`
 	Term             uint64  `gauge:"raft_term" help:"Raft term." nodes:"max"`
 	LastIndex        uint64  `gauge:"raft_last_index" help:"Index of the last log entry."`
 	CommitIndex      uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed."`
@@ -29,36 +29,36 @@ type Gauges struct {
 	Streams    int `gauge:"streams" help:"Open streams: holds and events."`
 	MaxStreams int `gauge:"streams_limit" help:"Maximum number of open streams."`
 
-	CallsRunning    int `gauge:"pipeline_calls_running" help:"Calls of pipelines that are being answered."`
-	MaxCallsRunning int `gauge:"pipeline_calls_running_limit" help:"Maximum of sidelock_pipeline_calls_running."`
-	CallsWaiting    int `gauge:"pipeline_calls_waiting" help:"Calls of pipelines that wait for a lock."`
-	MaxCallsWaiting int `gauge:"pipeline_calls_waiting_limit" help:"Maximum of sidelock_pipeline_calls_waiting."`
+	CallsRunning    int `gauge:"pipeline_calls_running" help:"Pipelined requests in progress."`
+	MaxCallsRunning int `gauge:"pipeline_calls_running_limit" help:"Limit on sidelock_pipeline_calls_running."`
+	CallsWaiting    int `gauge:"pipeline_calls_waiting" help:"Pipelined requests that are waiting for a lock."`
+	MaxCallsWaiting int `gauge:"pipeline_calls_waiting_limit" help:"Limit on sidelock_pipeline_calls_waiting."`
 	CallsHeld       int `gauge:"pipeline_calls_held" help:"Locks that are held through pipelines."`
-	MaxCallsHeld    int `gauge:"pipeline_calls_held_limit" help:"Maximum of sidelock_pipeline_calls_held."`
+	MaxCallsHeld    int `gauge:"pipeline_calls_held_limit" help:"Limit on sidelock_pipeline_calls_held."`
 
-	Connections    int `gauge:"connections" help:"Open connections of clients."`
-	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open connections of clients. Above it, idle ones are closed."`
+	Connections    int `gauge:"connections" help:"Open client connections."`
+	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
 
 	// Replicated state, as far as this node has applied it.
 	Leases              int    `gauge:"leases" help:"Active leases." nodes:"max"`
 	MaxLeases           uint64 `gauge:"leases_limit" help:"Maximum number of leases." nodes:"max"`
 	LocksHeld           int    `gauge:"locks_held" help:"Locks that are held." nodes:"max"`
 	ElectionsWithLeader int    `gauge:"elections_led" help:"Elections that have a leader." nodes:"max"`
-	Waiters             int    `gauge:"waiters" help:"Leases that wait for a lock or stand by in an election." nodes:"max"`
-	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, with overhead." nodes:"max"`
-	MaxStateBytes       uint64 `gauge:"state_bytes_limit" help:"Maximum of sidelock_state_bytes." nodes:"max"`
+	Waiters             int    `gauge:"waiters" help:"Leases queued for a lock or an election." nodes:"max"`
+	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max"`
+	MaxStateBytes       uint64 `gauge:"state_bytes_limit" help:"Limit on sidelock_state_bytes." nodes:"max"`
 
 	Values        int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
-	ValueBytes    uint64 `gauge:"value_bytes" help:"Size of the values of locks in bytes, with overhead." nodes:"max"`
-	MaxValueBytes uint64 `gauge:"value_bytes_limit" help:"Maximum of sidelock_value_bytes: a quarter of sidelock_state_bytes_limit." nodes:"max"`
+	ValueBytes    uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
+	MaxValueBytes uint64 `gauge:"value_bytes_limit" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_bytes_limit." nodes:"max"`
 
-	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the group. It rises a day after an upgrade of all sidecars." nodes:"max"`
+	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
 
 	DataDirBytes        int64 `gauge:"data_bytes" help:"Size of the data directory in bytes."`
 	FilesystemFreeBytes int64 `gauge:"data_free_bytes" help:"Free bytes on the file system of the data directory."`
 	FilesystemSizeBytes int64 `gauge:"data_size_bytes" help:"Size of the file system of the data directory in bytes."`
 
-	AuditLost int64 `gauge:"audit_lines_lost" help:"Lines that the audit log lacks since the start, because they could not be written. Absent without --audit-log."`
+	AuditLost int64 `gauge:"audit_lines_lost" help:"Audit log lines dropped since startup because they could not be written. Absent without --audit-log."`
 
 	// The remaining fields are exported as labeled series.
 	ClusterID    string                 // empty, and not exported, until the node has a cluster
@@ -125,7 +125,7 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	if g.ClusterID != "" {
 		emit("cluster_info", 1, prometheus.Labels{"cluster_id": g.ClusterID},
-			"ID of the group; the value is always 1."+helpUseMax)
+			"Cluster ID; the value is always 1."+helpUseMax)
 	}
 	for _, role := range []string{"voter", "spare", "agent"} {
 		has := 0.0
@@ -138,7 +138,7 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for role, count := range g.NodesByRole {
 		emit("sidecars", float64(count), prometheus.Labels{"role": role},
-			"Sidecars of the group, by role. Absent if unknown."+helpUseMax)
+			"Nodes in the cluster, by role. Absent if unknown."+helpUseMax)
 	}
 	for use, c := range g.Certificates {
 		emit("certificate_expiry_timestamp_seconds", c.ExpiresAt, prometheus.Labels{"use": use},
@@ -150,23 +150,23 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 		"waiting": g.Holds.Waiting, "holding": g.Holds.Holding, "jeopardy": g.Holds.Jeopardy,
 	} {
 		emit("holds", float64(count), prometheus.Labels{"state": state},
-			"Open hold streams: waiting, holding, or in jeopardy, when half of the TTL has passed without a renewal.")
+			"Open hold streams, by state: waiting, holding, or jeopardy (not renewed for half of the TTL).")
 	}
 	for _, r := range g.Rounds {
 		lock := prometheus.Labels{"name": r.Lock}
 		emit("round_begin_timestamp_seconds", r.StartedAt, prometheus.Labels{"name": r.Lock, "node": r.Node},
-			"Unix time when the last round of a job began, and the sidecar that it came through."+helpUseMax)
-		emit("round_duration_seconds", r.Duration, lock, "Seconds that the last round of a job took, or takes so far."+helpUseMax)
+			"Unix time when a job's last round started, labeled with the node that it was started through."+helpUseMax)
+		emit("round_duration_seconds", r.Duration, lock, "Duration of a job's last or running round, in seconds."+helpUseMax)
 		emit("round_undone_seconds", r.Overdue, lock,
-			"Seconds since a round of a job is due, or has failed, that nobody has done. 0 if there is none."+helpUseMax)
+			"Seconds since a job's outstanding round became due or failed. 0 if there is none."+helpUseMax)
 		if r.NextAt != 0 {
 			emit("round_next_timestamp_seconds", r.NextAt, lock, "Unix time when the next round of a job is due."+helpUseMax)
 		}
 	}
 	for _, n := range g.Resources {
 		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
-		emit("name_holders", float64(n.Holders), labels, "Holders of names in --metrics-names."+helpUseMax)
-		emit("name_waiters", float64(n.Waiters), labels, "Waiting clients of names in --metrics-names."+helpUseMax)
+		emit("name_holders", float64(n.Holders), labels, "Holders of each name in --metrics-names."+helpUseMax)
+		emit("name_waiters", float64(n.Waiters), labels, "Waiters for each name in --metrics-names."+helpUseMax)
 	}
 }
 

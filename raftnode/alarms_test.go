@@ -21,7 +21,7 @@ func TestStatus_ClockBeforeBuildTime_ReportsNoLeader(t *testing.T) {
 		n := openSingleNode(t, root)
 		time.Sleep(time.Minute)
 		st := n.Status()
-		if st.Ready || st.Leader != nil || !strings.Contains(st.NotReadyReason, "the clock says 2000-01-01") {
+		if st.Ready || st.Leader != nil || !strings.Contains(st.NotReadyReason, "system time 2000-01-01") {
 			t.Errorf("ready %v, Raft leader %+v, not ready because %q", st.Ready, st.Leader, st.NotReadyReason)
 		}
 		if err := n.Close(context.Background()); err != nil {
@@ -105,7 +105,7 @@ func TestStatus_DiskHangs_ReportsNoOtherCause(t *testing.T) {
 			tc.sleep(time.Second)
 			for _, o := range tc.hosts {
 				says := o.runningNode().Status().Health
-				if len(says.Causes) != 1 || !strings.HasPrefix(says.Causes[0], h.name+": the disk with "+h.dir+" hangs") {
+				if len(says.Causes) != 1 || !strings.HasPrefix(says.Causes[0], h.name+": the disk containing "+h.dir+" is stalled") {
 					t.Fatalf("%s says %+v", o.name, says)
 				}
 			}

@@ -53,7 +53,7 @@ func TestSplitBrain_CloneReachesOriginal_CloneExits(t *testing.T) {
 				for _, h := range other.hosts {
 					select {
 					case err := <-h.fatalErrs:
-						if !strings.Contains(err.Error(), "copy of a group that has run for longer") {
+						if !strings.Contains(err.Error(), "copy of a cluster that has been running longer") {
 							t.Error(err)
 						}
 						h.stop()

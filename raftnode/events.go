@@ -17,7 +17,7 @@ import (
 )
 
 // ErrNoReplica is returned when this node is a proxy, which has no replica of the state.
-var ErrNoReplica = errors.New("this sidecar has no replica that follows the Raft leader")
+var ErrNoReplica = errors.New("this node has no replica of the cluster state")
 
 // Subscribe subscribes to the events that this node's replica applies after the given position, or from now on if
 // after is nil. The first delivery is a snapshot of the state if after is nil or if a later event has already been
@@ -35,7 +35,7 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 	}
 	if n.replica.LastCaughtUp().IsZero() {
 		return nil, &Error{Code: NotReady,
-			Detail: "this replica has not caught up since its start; ask another sidecar, or again shortly"}
+			Detail: "this replica has not caught up since it started; retry shortly or use another sidecar"}
 	}
 	if after != nil {
 		if err := n.awaitPosition(ctx, *after); err != nil {
@@ -57,8 +57,8 @@ func (n *Node) awaitPosition(ctx context.Context, id events.ID) error {
 		return err
 	}
 	if membership.Poll(ctx, func() bool { return !n.feed.Head().Before(id) }) != nil {
-		return &Error{Code: NotReady, Detail: "this replica has not reached the event after which the stream is to " +
-			"continue; ask another sidecar, or again shortly"}
+		return &Error{Code: NotReady, Detail: "this replica has not yet reached the event to resume from; " +
+			"retry shortly or use another sidecar"}
 	}
 	return nil
 }

@@ -188,7 +188,7 @@ func TestDataDirectory_OneOfThreeDeleted_IsDegradedUntilReplaced(t *testing.T) {
 		deleted.killWithoutData()
 		tc.eventually(time.Minute, "the vote to be gone", func() bool { return intact.runningNode().Status().Voters == 2 })
 		tc.sleep(time.Minute)
-		if h := intact.runningNode().Status().Health; h.State != Degraded || !strings.Contains(h.Text(), "the group has 2 voters") {
+		if h := intact.runningNode().Status().Health; h.State != Degraded || !strings.Contains(h.Text(), "the cluster has 2 voters") {
 			t.Errorf("with two voters it says %+v", h)
 		}
 		deleted.startWithEmptyDisk()
@@ -219,7 +219,7 @@ func TestDisksLost_TwoOfThree_AllSuggestRecovery(t *testing.T) {
 			tc.eventually(20*time.Second, h.name+" says it", func() bool {
 				report := h.runningNode().Status().Health
 				return report.State == Unavailable && strings.Contains(report.Text(), "n1 and n2 have lost their data") &&
-					strings.Contains(report.Text(), "`sidelock recover` continues with the data of n3")
+					strings.Contains(report.Text(), "`sidelock recover` with the data of n3")
 			})
 		}
 	})
@@ -283,7 +283,7 @@ func TestHealth_GracefulShutdown_IsOnlyNoted(t *testing.T) {
 		tc.eventually(20*time.Second, "the note", func() bool {
 			h := rest.runningNode().Status().Health
 			return h.State == Healthy && len(h.Causes) == 0 && strings.Contains(strings.Join(h.Notes, " "),
-				stopped.name+" was stopped in order")
+				stopped.name+" was shut down gracefully")
 		})
 		if crashed == rest {
 			crashed = tc.leader()
@@ -325,7 +325,7 @@ func TestStatus_FlappingLink_IsReported(t *testing.T) {
 			tc.net.HealAll()
 			tc.eventually(10*time.Second, "it is back", func() bool { return leader.runningNode().Status().HealthyVoters == 3 })
 		}
-		want := other.name + " was lost 3 times within 15 minutes: mend the network between " + other.name + " and " + leader.name
+		want := other.name + " was lost 3 times in the last 15 minutes; fix the network between " + other.name + " and " + leader.name
 		for _, h := range tc.hosts {
 			tc.eventually(5*time.Second, h.name+" remembers", func() bool {
 				st := h.runningNode().Status()

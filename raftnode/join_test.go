@@ -46,7 +46,7 @@ func TestJoin_ClusterWithoutQuorum_LogsNoForeignCluster(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		tc.joinClusterWithoutQuorum(func(d *Deps) { d.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 		tc.sleep(3 * splitbrain.AdmissionTimeout)
-		if n := strings.Count(log.String(), "asking to be taken in"); n < 2 || strings.Contains(log.String(), "another cluster") {
+		if n := strings.Count(log.String(), "requesting to join cluster"); n < 2 || strings.Contains(log.String(), "another cluster") {
 			t.Errorf("asked %d times:\n%s", n, &log)
 		}
 	})

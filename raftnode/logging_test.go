@@ -17,7 +17,7 @@ func TestLogging_MemberCrashes_WarnsOnce(t *testing.T) {
 		f := tc.follower()
 		f.crash()
 		tc.sleep(time.Minute)
-		want := "a member of the group does not answer\" node=" + tc.leader().name
+		want := "member is unreachable\" node=" + tc.leader().name
 		if lines := strings.Count(log.String(), "\n"); lines != 1 || !strings.Contains(log.String(), want) ||
 			!strings.Contains(log.String(), "name="+f.name) {
 			t.Errorf("%d lines:\n%s", lines, &log)
@@ -45,7 +45,7 @@ func TestLogging_FastRestart_IsNotReportedAsDuplicate(t *testing.T) {
 			f.start()
 			tc.awaitReady()
 		}
-		if strings.Contains(log.String(), "the group refuses this node") {
+		if strings.Contains(log.String(), "cluster rejected this node") {
 			t.Errorf("%s", &log)
 		}
 	}, func(tc *testCluster) {

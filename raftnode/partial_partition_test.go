@@ -62,7 +62,7 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 					t.Error("the sidecar has brought about an election")
 				}
 				for _, h := range tc.hosts {
-					says, want := h.runningNode().Status().Health, "mend the network between "+victim.name+" and "+leader.name
+					says, want := h.runningNode().Status().Health, "fix the network between "+victim.name+" and "+leader.name
 					if !strings.Contains(says.Text(), want) {
 						t.Errorf("%s says: %s", h.name, says.Text())
 					}
@@ -247,7 +247,7 @@ func TestPartialPartition_LeaderPortClosed_AllServe(t *testing.T) {
 		}
 		names := func() bool {
 			for _, h := range tc.hosts {
-				if !strings.Contains(strings.Join(h.runningNode().Status().Health.Notes, "\n"), leader.name+" takes no new connections from ") {
+				if !strings.Contains(strings.Join(h.runningNode().Status().Health.Notes, "\n"), leader.name+" is not accepting new connections from ") {
 					return false
 				}
 			}

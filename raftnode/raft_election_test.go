@@ -76,7 +76,7 @@ func TestRaftElection_SlowLogger_NoSplitVote(t *testing.T) {
 		}
 	}, func(tc *testCluster) {
 		tc.configureDeps = func(d *Deps) {
-			d.Logger = slog.New(slowLogHandler{slog.DiscardHandler, "asked for an election", time.Second})
+			d.Logger = slog.New(slowLogHandler{slog.DiscardHandler, "triggered an election", time.Second})
 		}
 	})
 }

@@ -212,7 +212,7 @@ func TestRecover_OldMember_IsRejected(t *testing.T) {
 			}
 		}
 		if _, err := Recover(old.dir, "test", confirmRecovery); err == nil ||
-			!strings.Contains(err.Error(), "has been recovered already, as cluster "+done.ClusterID) {
+			!strings.Contains(err.Error(), "was already recovered as cluster "+done.ClusterID) {
 			t.Errorf("recovered too: %v", err)
 		}
 	})
@@ -249,7 +249,7 @@ func TestRecover_NothingToRecover_IsRejected(t *testing.T) {
 		}
 		wantRejection("stop the sidecar")
 		h.stop()
-		wantRejection("has lost nobody")
+		wantRejection("does not need recovery")
 		shown := errors.New("shown")
 		if _, err := Recover(h.dir, "test", func(s RecoverySource) error {
 			if s.Index == 0 || s.Err == nil {
@@ -260,7 +260,7 @@ func TestRecover_NothingToRecover_IsRejected(t *testing.T) {
 			t.Errorf("a refused directory is not shown: %v", err)
 		}
 		h.dir += "-nothing"
-		wantRejection("no data directory")
+		wantRejection("not a sidecar data directory")
 		d, err := store.Open(h.dir, store.Options{Fatal: func(err error) { t.Error(err) }})
 		if err != nil {
 			t.Fatal(err)

@@ -37,7 +37,7 @@ func TestStatus_OthersBootstrappedNewCluster_IsReported(t *testing.T) {
 		for range 100 {
 			tc.sleep(300 * time.Millisecond)
 			report := restored.runningNode().Status().Health
-			if report.State != Unavailable || report.Message != "stopped: n2 and n3 run in another group" ||
+			if report.State != Unavailable || report.Message != "stopped: n2 and n3 are running in another cluster" ||
 				!strings.Contains(report.Text(), "Do not run `sidelock recover`") || strings.Contains(report.Text(), "unreachable") {
 				t.Fatalf("it says %q", report.Text())
 			}
@@ -60,7 +60,7 @@ func TestRecover_OtherClusterHasLeader_DoesNotStart(t *testing.T) {
 		restored.start()
 		select {
 		case err := <-restored.fatalErrs:
-			if !strings.Contains(err.Error(), "another group") {
+			if !strings.Contains(err.Error(), "was recovered, but cluster") {
 				t.Errorf("it ends with: %v", err)
 			}
 		case <-time.After(20 * time.Second):
@@ -82,8 +82,8 @@ func TestRecover_OtherClusterHasLeader_DoesNotStart(t *testing.T) {
 // All disks are lost, and the nodes restart automatically. With --cluster-state existing, they wait for the operator.
 // Without it, they bootstrap a new cluster, which reports that it does not know about older locks.
 func TestDisksLost_All_StatusWarnsOfOlderLocks(t *testing.T) {
-	for existing, want := range map[bool]string{true: "start all with --cluster-state new",
-		false: "this group was formed"} {
+	for existing, want := range map[bool]string{true: "start all nodes with --cluster-state new",
+		false: "this cluster was bootstrapped"} {
 		t.Run(fmt.Sprintf("existing %v", existing), func(t *testing.T) {
 			runCluster(t, 3, func(tc *testCluster) {
 				for _, h := range tc.hosts {
@@ -124,7 +124,7 @@ func TestSplitBrain_NodeBootstrapsAlone_BothReportSmallerCluster(t *testing.T) {
 			tc.eventually(15*time.Second, h.name+" reports the other group", func() bool {
 				report := h.runningNode().Status().Health
 				return report.State == Degraded && report.Available && len(report.Causes) == 1 &&
-					strings.Contains(report.Causes[0], "Give up the smaller one, that of "+lone.name+": stop its sidecars, move")
+					strings.Contains(report.Causes[0], "Abandon the smaller cluster, which contains "+lone.name+": stop its nodes, move")
 			})
 		}
 		lone.stop()

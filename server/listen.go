@@ -44,21 +44,21 @@ func (f *frontend) listen(events net.Listener, clients *admission.ConnLimit, ops
 	if socket := f.cfg.APISocket; socket != "" {
 		l, err := listenSocket(socket, apiSocketMode)
 		if err != nil {
-			return "", fmt.Errorf("open the API's socket: %w; choose another with --api-socket", err)
+			return "", fmt.Errorf("listen on API socket: %w; choose another path with --api-socket", err)
 		}
 		f.log.Info("serving the API", "socket", socket, "keys", f.keys.Len())
 		f.serve(f.api.SocketHandler(), clients, httpapi.TrackingListener(l))
 	}
 	f.serve(f.api.PeerHandler(), nil, events)
 	if l, err := listenSocket(filepath.Join(f.cfg.DataDir, config.AdminSocket), adminSocketMode); err != nil {
-		f.log.Warn("administrators' calls are not available: their socket cannot be made", "err", err)
+		f.log.Warn("failed to create admin socket", "err", err, "hint", "admin requests are unavailable on this node")
 	} else {
 		f.serve(f.api.AdminHandler(), nil, httpapi.TrackingListener(l))
 	}
 	if addr := f.cfg.OpsAddr; addr != "" {
 		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
 		if err != nil {
-			return "", fmt.Errorf("open the ops address: %w; choose another with --ops-addr", err)
+			return "", fmt.Errorf("listen on ops address: %w; choose another with --ops-addr", err)
 		}
 		f.log.Info("serving probes and metrics", "addr", l.Addr().String())
 		f.serve(f.api.OpsHandler(), admission.NewConnLimit(ops, f.log), l)
@@ -98,7 +98,7 @@ func (f *frontend) listenAPI() (listeners []net.Listener, err error) {
 	listen := func(addr string) error {
 		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
 		if err != nil {
-			return fmt.Errorf("open the API: %w; choose another with --api-addr", err)
+			return fmt.Errorf("listen on API address: %w; choose another with --api-addr", err)
 		}
 		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
 		if f.cert != nil {
@@ -123,7 +123,7 @@ func (f *frontend) listenAPI() (listeners []net.Listener, err error) {
 			continue // a host without IPv6 has no ::1
 		}
 		if err != nil {
-			return listeners, fmt.Errorf("%w: clients that call localhost may connect there", err)
+			return listeners, fmt.Errorf("%w; this address is required because clients that use localhost may connect to it", err)
 		}
 	}
 	return listeners, nil
@@ -134,16 +134,16 @@ func (f *frontend) listenAPI() (listeners []net.Listener, err error) {
 // The socket file is not removed at shutdown.
 func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
-		return nil, fmt.Errorf("%s exists and is no socket: it is left alone", path)
+		return nil, fmt.Errorf("%s exists and is not a socket; not replacing it", path)
 	}
 	conn, err := net.DialTimeout("unix", path, time.Second)
 	switch {
 	case err == nil:
 		return nil, errors.Join(
-			fmt.Errorf("somebody listens on %s: another sidecar, or this one's process before, which is still stopping", path),
+			fmt.Errorf("socket %s is in use by another sidecar, or by a previous process that is still shutting down", path),
 			conn.Close())
 	case !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("cannot tell whether a process listens on %s: %w", path, err)
+		return nil, fmt.Errorf("check whether socket %s is in use: %w", path, err)
 	}
 	setName := os.Rename
 	if errors.Is(err, fs.ErrNotExist) {

@@ -103,8 +103,8 @@ func openNode(cfg config.Serve, files fdlimit.Budget, deps raftnode.Deps) (*raft
 	}
 	if cfg.PeersClosed {
 		deps.Network = peer.DisabledNetwork{}
-		deps.Logger.Info(
-			"the peer port stays closed: without a peer secret every user of this machine could join and needed no API key; --peer-secret-file opens it")
+		deps.Logger.Info("peer port is disabled", "hint",
+			"without a peer secret, any local user could join and bypass API keys; set --peer-secret-file to enable it")
 	}
 	settings := lease.DefaultSettings().With(lease.Settings{MinTTL: timing.MinTTL, MaxLeases: uint64(cfg.MaxLeases),
 		MaxBytes: uint64(cfg.MaxStateMiB) << 20})
@@ -156,6 +156,6 @@ func reportReadiness(ctx context.Context, log *slog.Logger, url string, status f
 // goroutines are running, and a hung disk already makes the process exit.
 func notifySystemd(log *slog.Logger, state string) {
 	if err := systemd.Notify(state); err != nil {
-		log.Warn("systemd cannot be told how this node fares", "err", err)
+		log.Warn("failed to notify systemd", "err", err)
 	}
 }

@@ -23,7 +23,7 @@ type fatalError struct{ error }
 // stopFatally starts a graceful shutdown after a fatal error. The process exits after fatalExitTimeout at the latest,
 // because the shutdown may hang on a failed disk.
 func stopFatally(log *slog.Logger, stop context.CancelCauseFunc, err error) {
-	log.Error("this node must stop", "err", err)
+	log.Error("shutting down after fatal error", "err", err)
 	stop(fatalError{err})
 	time.AfterFunc(fatalExitTimeout, func() { os.Exit(exitFatal) })
 }
@@ -45,8 +45,8 @@ func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	notice := time.AfterFunc(drainLogDelay, func() {
-		log.Info("waiting for clients to release what they hold here; a second signal (Ctrl-C) stops at once", "at_most",
-			timeout)
+		log.Info("waiting for clients to release their locks", "at_most", timeout,
+			"hint", "send a second signal (Ctrl-C) to stop immediately")
 	})
 	defer notice.Stop()
 	go func() {
@@ -58,10 +58,11 @@ func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 			case <-time.After(drainLogDelay):
 			}
 		}
-		log.Info("most voters are gone, so clients can release nothing here")
+		log.Info("aborting drain after quorum loss", "hint", "clients cannot release locks without a quorum")
 	}()
 	if remaining := node.AwaitIdle(ctx); remaining > 0 {
-		log.Info("clients still hold locks or wait for them; what is held lives out its TTL", "places", remaining)
+		log.Info("clients still hold or are waiting for locks", "places", remaining,
+			"hint", "locks that are still held expire after their TTL")
 	}
 }
 
@@ -98,9 +99,9 @@ func drainTimeout(members int, cfg config.Serve) time.Duration {
 func leaveCluster(node *raftnode.Node, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	log.Info("leaving the group", "at_most", leaveTimeout)
+	log.Info("leaving cluster", "at_most", leaveTimeout)
 	if err := node.Leave(ctx); err != nil {
-		log.Warn("could not leave the group in order", "err", err)
+		log.Warn("failed to leave cluster gracefully", "err", err)
 	}
 }
 

@@ -133,7 +133,7 @@ func (x *Candidate) renew(ctx context.Context, sent time.Duration) error {
 	return nil
 }
 
-var errRequestTimeout = errors.New("the sidecar does not answer in time")
+var errRequestTimeout = errors.New("request to the sidecar timed out")
 
 // request sends a request for the election with the candidate's lease.
 func (x *Candidate) request(ctx context.Context, method string, params url.Values, timeout time.Duration,

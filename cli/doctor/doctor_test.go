@@ -118,8 +118,8 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 	for _, n := range g.Nodes {
 		d := runDoctor(t, n)
 		d.wantAllOK(t)
-		d.want(t, doctor.OK, doctor.DataDir, "a sidecar already runs on "+n.Dir+" (PID ", "`sidelock status` shows its state")
-		d.want(t, doctor.OK, doctor.Port, "--peer-addr "+n.Peer, "a sidecar runs here")
+		d.want(t, doctor.OK, doctor.DataDir, "a sidecar is already running on "+n.Dir+" (PID ", "`sidelock status` shows its state")
+		d.want(t, doctor.OK, doctor.Port, "--peer-addr "+n.Peer, "by the running sidecar")
 		for _, other := range g.Others(n) {
 			d.want(t, doctor.OK, doctor.Peer, other.Peer, other.Name)
 		}
@@ -152,8 +152,8 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 	if d.Code != 0 {
 		t.Errorf("%+v", d.Findings)
 	}
-	d.want(t, doctor.OK, doctor.DataDir, "is that of node")
-	d.want(t, doctor.Warn, doctor.DataDir, "no sidecar runs on "+stopped.Dir, "start it")
+	d.want(t, doctor.OK, doctor.DataDir, "belongs to node")
+	d.want(t, doctor.Warn, doctor.DataDir, "no sidecar is running on "+stopped.Dir, "start it")
 	if after := snapshotDir(t, stopped.Dir); after != before {
 		t.Errorf("the data directory was\n%.3000s\nand is\n%.3000s", before, after)
 	}
@@ -179,7 +179,7 @@ func TestDoctor_WrongPeerSecret_FailsPeerChecks(t *testing.T) {
 	}
 	d = runDoctor(t, n, "--peer-secret-file", writeSecret(t, "short", "too short"))
 	d.want(t, doctor.Fail, doctor.PeerTrust, "at least 32")
-	d.want(t, doctor.Warn, doctor.Peer, "no peer was visited")
+	d.want(t, doctor.Warn, doctor.Peer, "peer checks were skipped")
 }
 
 func TestPeers_DownOrInOtherCluster_AreReported(t *testing.T) {
@@ -190,11 +190,11 @@ func TestPeers_DownOrInOtherCluster_AreReported(t *testing.T) {
 	gone := g.Others(n)[0]
 	gone.Kill()
 	d := runDoctor(t, n, "--join", other.Peer)
-	d.want(t, doctor.Fail, doctor.Peer, gone.Peer, "is not reachable", "start the sidecar there")
-	d.want(t, doctor.Fail, doctor.Peer, other.Peer, "is of cluster "+other.Get("/v1/cluster").Want(t, 200).Body.ID,
+	d.want(t, doctor.Fail, doctor.Peer, gone.Peer, "is unreachable", "start the sidecar there")
+	d.want(t, doctor.Fail, doctor.Peer, other.Peer, "belongs to cluster "+other.Get("/v1/cluster").Want(t, 200).Body.ID,
 		"correct --join")
 	fresh := chaos.Empty(t).Add("n9", "--cluster-size", "3", "--join", other.Peer)
-	runDoctor(t, fresh).want(t, doctor.OK, doctor.Peer, other.Peer, "answers after", "is of cluster ")
+	runDoctor(t, fresh).want(t, doctor.OK, doctor.Peer, other.Peer, "responded in", "belongs to cluster ")
 }
 
 func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
@@ -202,11 +202,11 @@ func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	n.Post("/v1/locks/nightly", "ttl", "5m").Want(t, 201)
 	d := runDoctor(t, n, "--cluster-size", "3", "--join", n.Peer)
-	d.want(t, doctor.OK, doctor.DataDir, "a sidecar already runs on "+n.Dir)
+	d.want(t, doctor.OK, doctor.DataDir, "a sidecar is already running on "+n.Dir)
 	n.Terminate()
 	n.Wait()
 	d = runDoctor(t, n, "--cluster-size", "3", "--join", n.Peer)
-	d.want(t, doctor.Fail, doctor.DataDir, "belongs to a group of one, and --cluster-size is 3",
+	d.want(t, doctor.Fail, doctor.DataDir, "belongs to a single-node cluster, but --cluster-size is 3",
 		"start it with --cluster-size 1 and let the others join it (--cluster-state existing)")
 	file := filepath.Join(n.Dir, "membership.json")
 	content, err := os.ReadFile(file)
@@ -218,7 +218,7 @@ func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
 	}
 	before := snapshotDir(t, n.Dir)
 	d = runDoctor(t, n)
-	d.want(t, doctor.Fail, doctor.DataDir, file, "damaged or cut off", "Way out")
+	d.want(t, doctor.Fail, doctor.DataDir, file, "corrupt or truncated", "To fix")
 	if snapshotDir(t, n.Dir) != before {
 		t.Error("the damaged directory was changed")
 	}

@@ -36,7 +36,7 @@ func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 		}
 		return nil
 	})
-	runDoctor(t, other).want(t, doctor.Fail, doctor.Peer, n.Peer, "has the name of this one", "--node")
+	runDoctor(t, other).want(t, doctor.Fail, doctor.Peer, n.Peer, "has the same name as this node", "--node")
 }
 
 // The ports belong to the paused node itself, so doctor must not advise stopping the program that uses them.
@@ -53,14 +53,14 @@ func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 		t.Fatal(err)
 	}
 	wake := "kill -CONT " + strings.TrimSpace(string(pid))
-	d.want(t, doctor.Fail, doctor.DataDir, "the sidecar that runs on "+n.Dir+" is paused", wake)
+	d.want(t, doctor.Fail, doctor.DataDir, "the sidecar using "+n.Dir+" is paused", wake)
 	for _, flag := range []string{"--api-addr " + n.API, "--peer-addr " + n.Peer} {
-		d.want(t, doctor.OK, doctor.Port, flag, "a sidecar runs here")
+		d.want(t, doctor.OK, doctor.Port, flag, "by the running sidecar")
 	}
 	for _, command := range []string{"status", "locks --output json", "release --force nightly"} {
 		began := time.Now()
 		asked := n.Run(strings.Fields(command + " --server " + n.API)...)
-		if asked.Code != 1 || !strings.Contains(asked.Stderr, "does not answer: it is paused") {
+		if asked.Code != 1 || !strings.Contains(asked.Stderr, "is not responding: it is paused") {
 			t.Errorf("exit code %d: %s", asked.Code, asked.Stderr)
 		}
 		if took := time.Since(began); took > 8*time.Second { // the client's default timeout would take 10 s
@@ -81,7 +81,7 @@ func TestDoctor_SplitBrainSeenByLocalNode_Warns(t *testing.T) {
 	chaos.Until(t, 20*time.Second, "doctor to warn of the other group", func() error {
 		for _, f := range runDoctor(t, lone).Findings {
 			if f.Check == doctor.Cluster && f.Severity == doctor.Warn &&
-				strings.Contains(f.Message, "another group grants the same locks; "+other.Name+" at "+other.Peer) {
+				strings.Contains(f.Message, "another cluster grants the same locks; "+other.Name+" at "+other.Peer) {
 				return nil
 			}
 		}

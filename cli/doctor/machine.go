@@ -34,28 +34,28 @@ func (d *checker) checkDataDir(context.Context) {
 	vote := in.Membership.Promise
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		d.fail(DataDir, "", "run this as the user that the sidecar runs as", "%v", err)
+		d.fail(DataDir, "", "run this command as the same user as the sidecar", "%v", err)
 		return
 	case err != nil:
 		d.fail(DataDir, "", "", "%v", err)
 		return
 	case in.Fresh:
-		d.ok(DataDir, "", "%s is new: the first start makes a new node there", dir)
+		d.ok(DataDir, "", "%s is new; a node will be initialized there on first start", dir)
 		return
 	case in.InUse && isPaused(in.Holder):
-		d.fail(DataDir, "", fmt.Sprintf("kill -CONT %d", in.Holder), "the sidecar that runs on %s is paused", dir)
+		d.fail(DataDir, "", fmt.Sprintf("kill -CONT %d", in.Holder), "the sidecar using %s is paused", dir)
 	case in.InUse:
-		d.ok(DataDir, "", "a sidecar already runs on %s (PID %d): `sidelock status` shows its state", dir, in.Holder)
+		d.ok(DataDir, "", "a sidecar is already running on %s (PID %d); `sidelock status` shows its state", dir, in.Holder)
 	case vote != nil && len(vote.Nodes) == 1 && !in.Membership.HadPeers && d.cfg.ClusterSize > 1:
 		d.fail(DataDir, "",
 			"move the directory away, or start it with --cluster-size 1 and let the others join it (--cluster-state existing)",
-			"%s belongs to a group of one, and --cluster-size is %d", dir, d.cfg.ClusterSize)
+			"%s belongs to a single-node cluster, but --cluster-size is %d", dir, d.cfg.ClusterSize)
 	default:
-		d.ok(DataDir, "", "%s is that of node %s, cluster %q", dir, in.NodeID, in.Membership.ClusterID)
-		d.warn(DataDir, "start it", "no sidecar runs on %s", dir)
+		d.ok(DataDir, "", "%s belongs to node %s, cluster %q", dir, in.NodeID, in.Membership.ClusterID)
+		d.warn(DataDir, "start it", "no sidecar is running on %s", dir)
 	}
 	if info, err := os.Stat(dir); err == nil && info.Mode()&0o077 != 0 {
-		d.warn(DataDir, "chmod 700 "+dir, "others than its owner may look into %s (mode %v)", dir, info.Mode().Perm())
+		d.warn(DataDir, "chmod 700 "+dir, "%s is accessible to other users (mode %v)", dir, info.Mode().Perm())
 	}
 }
 
@@ -71,18 +71,18 @@ func (d *checker) checkDisk(context.Context) {
 	dir := nearestExistingDir(d.cfg.DataDir)
 	p99, err := measureFsync(dir)
 	if err != nil {
-		d.fail(Disk, "", store.Remedy(err, d.data.NodeID == ""), "%s cannot be written to: %v", dir, err)
+		d.fail(Disk, "", store.Remedy(err, d.data.NodeID == ""), "%s is not writable: %v", dir, err)
 		return
 	}
 	if free, _, err := store.Space(dir); err == nil && free < lowDiskBytes {
-		d.warn(Disk, "make room: a sidecar that cannot write stops", "%d MiB are free at %s", free>>20, dir)
+		d.warn(Disk, "free up disk space; a node exits if it cannot write", "only %d MiB free at %s", free>>20, dir)
 	}
 	if p99 > slowFsyncThreshold {
-		d.warn(Disk, "look what else writes to this disk, or use a faster one",
-			"99 %% of synced writes at %s took up to %s. Above %s every acquire is slow", dir, p99, slowFsyncThreshold)
+		d.warn(Disk, "check what else is writing to this disk, or use a faster one",
+			"p99 fsync latency at %s is %s; above %s, every acquire is slow", dir, p99, slowFsyncThreshold)
 		return
 	}
-	d.ok(Disk, "", "99 %% of synced writes at %s took up to %s", dir, p99)
+	d.ok(Disk, "", "p99 fsync latency at %s is %s", dir, p99)
 }
 
 // nearestExistingDir returns dir if it exists, and otherwise its nearest existing ancestor.
@@ -124,18 +124,18 @@ func measureFsync(dir string) (time.Duration, error) {
 // checkOpenFiles checks how many connections the open file limit allows. A service may run with a different limit
 // than this process.
 func (d *checker) checkOpenFiles(context.Context) {
-	const raise = "raise it: LimitNOFILE= in a systemd unit, --ulimit nofile= for a container, ulimit -Hn in a shell"
+	const raise = "raise the limit: LimitNOFILE= in a systemd unit, --ulimit nofile= for a container, ulimit -Hn in a shell"
 	limit := fdlimit.Limit()
 	switch clients := fdlimit.Allocate(limit).Clients; {
 	case limit == 0:
-		d.ok(OpenFiles, "", "open files are not limited")
+		d.ok(OpenFiles, "", "no open file limit")
 	case limit < fdlimit.MinLimit:
-		d.fail(OpenFiles, "", raise, "a process started from here may open %d files, and a sidecar needs %d", limit,
+		d.fail(OpenFiles, "", raise, "open file limit in this environment is %d, but a sidecar needs %d", limit,
 			fdlimit.MinLimit)
 	case limit < fdlimit.RecommendedLimit:
-		d.warn(OpenFiles, raise, "a process started from here may open %d files: enough for %d connections of clients",
+		d.warn(OpenFiles, raise, "open file limit in this environment is %d, enough for only %d client connections",
 			limit, clients)
 	default:
-		d.ok(OpenFiles, "", "a process started from here may open %d files", limit)
+		d.ok(OpenFiles, "", "open file limit in this environment is %d", limit)
 	}
 }

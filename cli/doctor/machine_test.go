@@ -104,7 +104,7 @@ func TestDataDir_CannotBeCreated_Fails(t *testing.T) {
 	file := cfg.DataDir
 	cfg.DataDir = file + "/below"
 	runChecks(t, cfg).want(t, Fail, DataDir, file, "not a directory")
-	runChecks(t, cfg).want(t, Fail, Disk, file+" cannot be written to")
+	runChecks(t, cfg).want(t, Fail, Disk, file+" is not writable")
 	locked := t.TempDir()
 	if err := os.Chmod(locked, 0o500); err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestDataDir_CannotBeCreated_Fails(t *testing.T) {
 		locked = "/proc" // root ignores permissions, but cannot create files here either
 	}
 	cfg.DataDir = locked + "/new"
-	runChecks(t, cfg).want(t, Fail, Disk, locked+" cannot be written to")
+	runChecks(t, cfg).want(t, Fail, Disk, locked+" is not writable")
 }
 
 func TestPorts_InUse_Fail(t *testing.T) {
@@ -130,10 +130,10 @@ func TestPorts_InUse_Fail(t *testing.T) {
 	cfg.APIAddr, cfg.OpsAddr, cfg.PeerAddr = []string{taken()}, taken(), taken()
 	got := runChecks(t, cfg)
 	for _, flag := range []string{"--api-addr " + cfg.APIAddr[0], "--ops-addr", "--peer-addr"} {
-		got.want(t, Fail, Port, flag, "another program uses it", "ss -ltnp")
+		got.want(t, Fail, Port, flag, "in use by another process", "ss -ltnp")
 	}
 	cfg.APIAddr = []string{"192.0.2.1:5625"} // a documentation address, assigned to no machine
-	runChecks(t, cfg).want(t, Fail, Port, "192.0.2.1:5625", "does not have the address")
+	runChecks(t, cfg).want(t, Fail, Port, "192.0.2.1:5625", "is not assigned to this machine")
 }
 
 func TestJoin_UnknownName_Fails(t *testing.T) {

@@ -33,7 +33,7 @@ func (d *checker) checkPeers(ctx context.Context) {
 		return
 	}
 	if d.security == nil {
-		d.warn(Peer, "correct the secret or the certificates first", "no peer was visited")
+		d.warn(Peer, "correct the secret or the certificates first", "peer checks were skipped")
 		return
 	}
 	// The identity has no node ID, so the peers do not record the probe.
@@ -85,12 +85,12 @@ func (d *checker) resolveJoin(ctx context.Context) []string {
 	}
 	addrs, errs := finder.Find(ctx)
 	for _, err := range errs {
-		d.fail(Join, "", "correct --join, or what it leads to: without all of them no group is formed", "%v", err)
+		d.fail(Join, "", "correct --join or the source it refers to; bootstrap requires every entry to resolve", "%v", err)
 	}
 	slices.Sort(addrs)
 	addrs = slices.Compact(addrs)
 	if len(addrs) == 0 {
-		d.fail(Join, "", "correct --join", "it leads to no address")
+		d.fail(Join, "", "correct --join", "--join resolves to no addresses")
 	} else {
 		d.ok(Join, "", "addresses found: %d", len(addrs))
 	}
@@ -111,11 +111,11 @@ func (d *checker) reportPeer(a probe.Result, took time.Duration) {
 	case err != nil && d.data.InUse && addr == d.cfg.PeerAdvertise:
 		return // checkDataDir reports what is wrong with the local node
 	case h.NodeID == localNodeID && localNodeID != "" && d.data.InUse:
-		d.ok(Peer, addr, "this is this node itself")
+		d.ok(Peer, addr, "this is the local node")
 	case h.NodeID == localNodeID && localNodeID != "":
 		d.fail(Peer, addr,
-			"one of the two directories is a copy, or was put back from a backup: stop one, and move its directory away",
-			"another process with this directory's identity (%s, %s) runs there", h.Name, h.NodeID)
+			"one of the two directories is a copy, or was restored from a backup; stop one node and move its directory away",
+			"another process with this directory's identity (%s, %s) is running at this address", h.Name, h.NodeID)
 	case unreachable && dial.Op == "dial":
 		d.fail(Peer, addr, "start the sidecar there, open its peer port in firewalls, or correct --join", "%v", err)
 	case err != nil:
@@ -125,17 +125,17 @@ func (d *checker) reportPeer(a probe.Result, took time.Duration) {
 		if d.clusterSizes[h.ClusterID] > d.clusterSizes[localClusterID] {
 			smaller = "this node"
 		}
-		d.fail(Peer, addr, "correct --join; or, if both are to be in one cluster, stop "+smaller+
-			", move its data directory away, and start it again", "%s is of cluster %s, and this node of %s", h.Name, h.ClusterID,
-			localClusterID)
+		d.fail(Peer, addr, "correct --join; or, if both should be in the same cluster, stop "+smaller+
+			", move its data directory away, and restart it", "%s belongs to cluster %s, but this node belongs to %s", h.Name,
+			h.ClusterID, localClusterID)
 	case h.Name == d.cfg.Node && localNodeID != "":
 		d.fail(Peer, addr, "give each sidecar its own --node",
-			"the sidecar there has the name of this one, %s, and a group takes only one of them", h.Name)
+			"the peer has the same name as this node (%s); names must be unique within a cluster", h.Name)
 	case h.ClusterID == "":
-		d.ok(Peer, addr, "%s (%s, release %s) answers after %s, and waits for a group", h.Name, h.NodeID, h.Meta.Release,
+		d.ok(Peer, addr, "%s (%s, release %s) responded in %s and has no cluster yet", h.Name, h.NodeID, h.Meta.Release,
 			took.Round(time.Millisecond/10))
 	default:
-		d.ok(Peer, addr, "%s (%s, release %s) answers after %s, and is of cluster %s", h.Name, h.NodeID, h.Meta.Release,
+		d.ok(Peer, addr, "%s (%s, release %s) responded in %s and belongs to cluster %s", h.Name, h.NodeID, h.Meta.Release,
 			took.Round(time.Millisecond/10), h.ClusterID)
 	}
 	if status := a.Report.Health; err == nil && status.Message != "" && status.State != string(raftnode.Healthy) {

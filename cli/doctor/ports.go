@@ -39,15 +39,15 @@ func (d *checker) checkPort(ctx context.Context, flag, addr string, optional boo
 	switch {
 	case err == nil:
 		l.Close()
-		d.ok(Port, subject, "it is free")
+		d.ok(Port, subject, "available")
 	case errors.Is(err, syscall.EADDRINUSE) && d.data.InUse:
-		d.ok(Port, subject, "it is in use, and a sidecar runs here")
+		d.ok(Port, subject, "in use, presumably by the running sidecar")
 	case errors.Is(err, syscall.EADDRINUSE):
-		d.fail(Port, subject, "ss -ltnp shows which it is. If it is a sidecar, run this with its flags. Otherwise stop it, or "+
-			"choose another address with "+flag, "another program uses it")
+		d.fail(Port, subject, "find the process with ss -ltnp. If it is a sidecar, rerun this command with its flags. "+
+			"Otherwise stop it, or choose another address with "+flag, "in use by another process")
 	case errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT):
 		if !optional {
-			d.fail(Port, subject, "choose one of its own, or 0.0.0.0 for all of them", "this machine does not have the address")
+			d.fail(Port, subject, "use a local address, or 0.0.0.0 for all interfaces", "address is not assigned to this machine")
 		}
 	default:
 		d.fail(Port, subject, "", "%v", err)

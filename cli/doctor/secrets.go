@@ -23,18 +23,18 @@ func (d *checker) checkPeerTLS(ctx context.Context) {
 		for _, e := range t.Expiries() {
 			d.checkExpiry(PeerTrust, e.File, e.NotAfter)
 		}
-		d.ok(PeerTrust, "", "the secret or the certificates can be used")
+		d.ok(PeerTrust, "", "the peer secret or certificates are valid")
 		return
 	}
 	d.security = peer.Plain{}
 	switch {
 	case c.PeerWithoutTLS:
 		d.warn(PeerTrust, "give all sidecars the same --peer-secret-file, or certificates",
-			"peers talk in plaintext, and whoever reaches the peer port is trusted")
+			"peer traffic is unencrypted, and anyone who can reach the peer port is trusted")
 	case c.PeersClosed:
-		d.ok(PeerTrust, "", "the peer port stays closed: nobody may join this group of one")
+		d.ok(PeerTrust, "", "the peer port stays closed, so no node can join this single-node cluster")
 	default:
-		d.ok(PeerTrust, "", "peers talk in plaintext, on loopback: every user of this machine is trusted")
+		d.ok(PeerTrust, "", "peer traffic is unencrypted on loopback, so all local users are trusted")
 	}
 }
 
@@ -64,7 +64,7 @@ func (d *checker) checkAPIKeys(ctx context.Context) {
 
 // checkExpiry checks a certificate's expiration time.
 func (d *checker) checkExpiry(c Check, file string, notAfter time.Time) {
-	const replace = "replace the file, which is read again without a restart"
+	const replace = "replace the file; it is reloaded without a restart"
 	date := notAfter.UTC().Format(time.DateTime)
 	switch left := time.Until(notAfter); {
 	case left < 0:
@@ -78,6 +78,6 @@ func (d *checker) checkExpiry(c Check, file string, notAfter time.Time) {
 
 func (d *checker) warnWorldReadable(c Check, files ...string) {
 	for _, file := range mtls.WorldReadable(files...) {
-		d.warn(c, "chmod 600 "+file, "every user may read %s", file)
+		d.warn(c, "chmod 600 "+file, "%s is world-readable", file)
 	}
 }

@@ -56,13 +56,13 @@ func TestDoctor_PeerCertificates_AreChecked(t *testing.T) {
 	runDoctor(t, n, issueCert(t, "sidelock://c", now.Add(-time.Hour)).peerFlags()...).want(t, doctor.Fail, doctor.PeerTrust,
 		"expired")
 	runDoctor(t, n, issueCert(t, "https://c/n1", now.AddDate(1, 0, 0)).peerFlags()...).want(t, doctor.Fail, doctor.PeerTrust,
-		"URI SAN sidelock://CLUSTER")
+		"URI SAN, sidelock://CLUSTER")
 	soon := issueCert(t, "sidelock://c/n1", now.Add(75*time.Hour))
 	runDoctor(t, n, soon.peerFlags()...).want(t, doctor.Warn, doctor.PeerTrust, "expires soon", soon.cert)
 	if err := os.Chmod(soon.key, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	runDoctor(t, n, soon.peerFlags()...).want(t, doctor.Warn, doctor.PeerTrust, "every user may read "+soon.key)
+	runDoctor(t, n, soon.peerFlags()...).want(t, doctor.Warn, doctor.PeerTrust, soon.key+" is world-readable")
 }
 
 func TestDoctor_APICertificateAndKeys_AreChecked(t *testing.T) {
@@ -90,7 +90,7 @@ func TestDoctor_APICertificateAndKeys_AreChecked(t *testing.T) {
 	runDoctor(t, n, "--api-access-file", keysFile).want(t, doctor.OK, doctor.APIKeys, ": 1")
 	write("keys:\n  - {name: web, key: "+key+", verbs: [fly], prefixes: [web]}\n", 0o644)
 	d := runDoctor(t, n, "--api-access-file", keysFile)
-	d.want(t, doctor.Fail, doctor.APIKeys, "key 1 (\"web\"): a verb is read, write or admin")
+	d.want(t, doctor.Fail, doctor.APIKeys, "key 1 (\"web\"): verb must be read, write or admin")
 	write("keys:\n  - {name: web, key: "+key+", verbs: [read], prefixes: [web]}\n", 0o644)
-	runDoctor(t, n, "--api-access-file", keysFile).want(t, doctor.Warn, doctor.APIKeys, "every user may read")
+	runDoctor(t, n, "--api-access-file", keysFile).want(t, doctor.Warn, doctor.APIKeys, "is world-readable")
 }

@@ -206,7 +206,7 @@ func (g *cluster) release(lease, exit string, unused bool) *api.Problem {
 }
 
 func (g *cluster) leaseEndedProblem(lease string) *api.Problem {
-	p := newProblem(http.StatusGone, api.LeaseEnded, "the lease has ended")
+	p := newProblem(http.StatusGone, api.LeaseEnded, "lease is no longer valid")
 	p.Reason = cmp.Or(g.tombstones[lease], "expired")
 	return p
 }

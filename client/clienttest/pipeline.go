@@ -123,7 +123,7 @@ func (c *pipelineConn) handleRequest(req *api.PipelineCall) {
 			c.reject(req.ID, g.leaseEndedProblem(req.Lease))
 		}
 	default:
-		c.reject(req.ID, newProblem(http.StatusBadRequest, api.InvalidRequest, "clienttest does not "+req.Do))
+		c.reject(req.ID, newProblem(http.StatusBadRequest, api.InvalidRequest, "clienttest does not support "+req.Do))
 	}
 }
 

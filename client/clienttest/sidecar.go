@@ -158,7 +158,8 @@ func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	routes.HandleFunc("DELETE /v1/values/{name}", s.handleWriteValue)
 	routes.HandleFunc("DELETE /v1/{kind}/{name}", s.handleRelease)
 	routes.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		writeJSON(w, http.StatusNotFound, newProblem(http.StatusNotFound, "not_found", "clienttest has no "+r.Method+" "+r.URL.Path))
+		writeJSON(w, http.StatusNotFound,
+			newProblem(http.StatusNotFound, "not_found", "clienttest does not support "+r.Method+" "+r.URL.Path))
 	})
 	routes.ServeHTTP(w, r)
 }
@@ -250,7 +251,7 @@ func (l memListener) Accept() (net.Conn, error) {
 func (l memListener) Close() error   { close(l.closed); return nil }
 func (l memListener) Addr() net.Addr { return &net.UnixAddr{Name: "clienttest"} }
 
-var errStopped = errors.New("the sidecar of the test is stopped")
+var errStopped = errors.New("test sidecar is stopped")
 
 func (s *Sidecar) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	s.cluster.mu.Lock()

@@ -42,7 +42,7 @@ type campaignResult struct {
 	err        error // why there is no leadership
 }
 
-var errStandby = errors.New("it has not been elected yet")
+var errStandby = errors.New("not elected yet")
 
 // Start enters an election in the background. Its parameters are the same as for [client.Client.Campaign]. Start does
 // not wait for a sidecar, and returns an error only if the parameters are invalid.
@@ -83,7 +83,7 @@ func (e *Elector) Leadership() (*client.Leadership, error) {
 		err = context.Cause(latest.leadership.Context())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("sidelock: this program does not lead election %s: %w", e.election, err)
+		return nil, fmt.Errorf("sidelock: this process is not the leader of election %s: %w", e.election, err)
 	}
 	return latest.leadership, nil
 }

@@ -62,7 +62,7 @@ func (l *Locker) Lock(ctx context.Context, name string) error {
 		select {
 		case <-other.(*lockEntry).done:
 		case <-ctx.Done():
-			return fmt.Errorf("sidelock: acquire lock %s: this program has it: %w", name, context.Cause(ctx))
+			return fmt.Errorf("sidelock: acquire lock %s: already in use by this process: %w", name, context.Cause(ctx))
 		}
 	}
 }

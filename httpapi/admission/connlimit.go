@@ -91,8 +91,8 @@ func (l *ConnLimit) remove(c net.Conn) {
 // evictFor blocks until there is a slot for the new connection c, or until c itself is evicted. An evicted connection
 // counts as open until net/http notices that it is closed. l.mu must be held, and is released while waiting.
 func (l *ConnLimit) evictFor(c net.Conn) {
-	l.log.Warn("clients have too many connections open; closing idle ones: do clients reuse their connections?", "limit",
-		l.limit)
+	l.log.Warn("too many client connections; closing idle connections", "limit", l.limit,
+		"hint", "check that clients reuse their connections")
 	for l.open > l.limit && l.isIdle(c) { // otherwise another listener has evicted c
 		victim, grace := l.nextVictim(c)
 		if grace <= 0 {

@@ -51,7 +51,7 @@ func HandleKV(c *RequestContext) (*Response, error) {
 
 // errInvalidKey rejects a write to a key that does not map to a valid lock name.
 var errInvalidKey = newError(lease.InvalidName,
-	"a key is a letter or digit, then up to 127 of A-Z a-z 0-9 . _ - /")
+	"key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /")
 
 // These flags mark the keys of Consul's own lock and semaphore clients, which Vault and consul lock also use. Those
 // clients never read the value of a key that is not held.
@@ -101,14 +101,14 @@ func (c *RequestContext) acquireKey(r *keyRequest) (*Response, error) {
 	case out.Code == lease.LeaseEnded:
 		return nil, errInvalidSession
 	case out.Code == lease.LeaseMismatch:
-		return nil, invalidRequest("a session has at most %d locks: create another one", lease.MaxClaims)
+		return nil, invalidRequest("a session can hold at most %d locks; create another session", lease.MaxClaims)
 	}
 	return nil, err
 }
 
 // errInvalidSession contains the phrase by which clients recognize that they need a new session.
 var errInvalidSession = newError(lease.LeaseEnded,
-	"invalid session: it has ended, or never was; create another")
+	"invalid session: it has expired, was destroyed, or never existed; create a new one")
 
 // releaseKey responds with false if the session does not hold the key. It releases the key only if the session is
 // alive; the lock-delay of an expired session continues.

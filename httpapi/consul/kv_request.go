@@ -55,19 +55,19 @@ func parseKeyRequest(method, query string) (keyRequest, error) {
 	}
 	switch {
 	case values.Has("cas"), r.Acquire != "" && r.Release != "":
-		return r, invalidRequest("give one of acquire, release and cas")
+		return r, invalidRequest("acquire, release and cas are mutually exclusive")
 	case r.Acquire == "" && r.Release == "":
-		return r, invalidRequest("acquire and release take the ID of a session")
+		return r, invalidRequest("acquire and release require a session ID")
 	}
 	return r, nil
 }
 
-var errBadQueryString = invalidRequest("the query string is not well escaped")
+var errBadQueryString = invalidRequest("invalid escaping in query string")
 
 func parseNumber(values url.Values, name string) (uint64, error) {
 	n, err := strconv.ParseUint(cmp.Or(values.Get(name), "0"), 10, 64)
 	if err != nil {
-		return 0, invalidRequest("%s is an integer from 0 to 2^64-1", name)
+		return 0, invalidRequest("%s must be an integer from 0 to 2^64-1", name)
 	}
 	return n, nil
 }
@@ -84,7 +84,7 @@ func parseBlockingOptions(values url.Values) (w blockingOptions, err error) {
 	}
 	if text := values.Get("wait"); text != "" {
 		if w.Wait, err = time.ParseDuration(text); err != nil || w.Wait < 0 {
-			return w, invalidRequest("wait is a duration such as 15s")
+			return w, invalidRequest("wait must be a duration such as 15s")
 		}
 	}
 	if w.Wait = min(w.Wait, MaxWait); w.Wait == 0 { // as in Consul

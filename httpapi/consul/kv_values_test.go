@@ -83,9 +83,9 @@ func TestKey_Requests_MatchConsul(t *testing.T) {
 			{"GET", "a:?recurse", "", "<nil>"},
 			{"GET", "ajazçuez", "", "<nil>"},
 
-			{"PUT", "a?cas=1&acquire=S1", "", "invalid_request: give one of acquire, release and cas"},
+			{"PUT", "a?cas=1&acquire=S1", "", "invalid_request: acquire, release and cas are mutually exclusive"},
 			{"PUT", "a", strings.Repeat("x", 32<<10), "true"},
-			{"PUT", "a", strings.Repeat("x", 32<<10+1), "invalid_value: the value of a lock may have 32768 bytes, this one has 32769"},
+			{"PUT", "a", strings.Repeat("x", 32<<10+1), "invalid_value: lock value must be at most 32768 bytes, got 32769"},
 		} {
 			if got := g.doKV(step.method, step.target, step.body); got != step.want {
 				t.Errorf("%d: %s %s %.20s: %s, want %s", i, step.method, step.target, step.body, got, step.want)

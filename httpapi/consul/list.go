@@ -141,7 +141,7 @@ func (c *RequestContext) readList(prefix string, values bool) (l keyList, err er
 			}
 		}
 		if l.size > maxListBytes {
-			return l, invalidRequest("the values below this key have more than %d MiB: list a longer key, or names alone with ?keys",
+			return l, invalidRequest("values under this prefix total more than %d MiB; use a longer prefix or ?keys",
 				maxListBytes>>20)
 		}
 		if query.After = result.Next; query.After == "" {

@@ -105,7 +105,7 @@ func GetAgent(c *RequestContext) (*Response, error) {
 
 // RejectService rejects a service registration, such as the one that Vault attempts.
 func RejectService(*RequestContext) (*Response, error) {
-	return nil, invalidRequest("sidelock registers no services: leave service_registration out of Vault's configuration, " +
+	return nil, invalidRequest("sidelock does not register services; remove service_registration from Vault's configuration, " +
 		"and register other programs in Consul itself")
 }
 

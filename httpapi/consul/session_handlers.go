@@ -63,7 +63,7 @@ func RenewSession(c *RequestContext) (*Response, error) {
 	return &Response{Index: Index(out.Index), Body: []Session{found.Session}}, nil
 }
 
-var errNoSession = newError(api.NotFound, "the session has ended, or never was")
+var errNoSession = newError(api.NotFound, "session has expired, was destroyed, or never existed")
 
 // GetSession returns a session. With an index parameter, it blocks until the session is invalidated.
 func GetSession(c *RequestContext) (*Response, error) {
@@ -151,7 +151,7 @@ func (c *RequestContext) authorizeSession(session string) (sessionState, error) 
 	found, err := c.findSession(c.Request.Context(), session)
 	if err == nil && !found.creator.allows(c.APIKey) {
 		err = newError(api.Forbidden,
-			"another API key made this session: make one with the key "+c.APIKey.Name)
+			"session was created by another API key; create a new one with the key "+c.APIKey.Name)
 	}
 	return found, err
 }

@@ -43,11 +43,11 @@ func parseFile(file []byte) ([]*Key, error) {
 		return nil, redactYAMLError(err)
 	}
 	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, errors.New("the file goes on after the list of keys")
+		return nil, errors.New("unexpected YAML document after the list of keys")
 	}
 	if n := len(content.Keys); n == 0 || n > MaxKeys {
-		return nil, fmt.Errorf("the file has %d keys below `keys:`, and needs 1 to %d; to go without keys, do not "+
-			"give a file", n, MaxKeys)
+		return nil, fmt.Errorf("the file has %d keys under `keys:`, expected 1 to %d; to run without API keys, do not "+
+			"specify a file", n, MaxKeys)
 	}
 	keys, errs := make([]*Key, 0, len(content.Keys)), []error{}
 	for i, e := range content.Keys {
@@ -68,15 +68,15 @@ func parseFile(file []byte) ([]*Key, error) {
 // text could be a key.
 func redactYAMLError(err error) error {
 	line := regexp.MustCompile(`line \d+`).FindString(err.Error())
-	return fmt.Errorf("%s: not YAML, a field that is unknown or given twice, or a value of the wrong type; "+
-		"a key has name, key or sha256, verbs, prefixes, max_leases and expires", cmp.Or(line, "the file"))
+	return fmt.Errorf("%s: invalid YAML, an unknown or duplicate field, or a value of the wrong type; "+
+		"valid fields are name, key or sha256, verbs, prefixes, max_leases and expires", cmp.Or(line, "the file"))
 }
 
 // checkUnique returns an error if another key has the same name or the same secret.
 func checkUnique(k *Key, others []*Key) error {
 	for _, other := range others {
 		if k.Name == other.Name || k.digest == other.digest {
-			return fmt.Errorf("it has the name of another key, or is the same as%s", quoteIfSafe(other.Name))
+			return fmt.Errorf("has the same name or secret as another key%s", quoteIfSafe(other.Name))
 		}
 	}
 	return nil
@@ -85,7 +85,7 @@ func checkUnique(k *Key, others []*Key) error {
 func (e *fileEntry) parse() (k *Key, err error) {
 	k = &Key{Name: e.Name}
 	if len(e.Name) > MaxNameBytes || lease.ValidateName(e.Name) != nil {
-		return nil, fmt.Errorf("`name` must be 1 to %d of A-Z a-z 0-9 . _ : - that begin with a letter or a digit",
+		return nil, fmt.Errorf("`name` must be 1 to %d characters from A-Z a-z 0-9 . _ : - and start with a letter or digit",
 			MaxNameBytes)
 	}
 	if k.digest, err = e.digest(); err != nil {
@@ -100,7 +100,7 @@ func (e *fileEntry) parse() (k *Key, err error) {
 	if !e.MaxLeases.IsZero() {
 		limit, err := strconv.ParseUint(e.MaxLeases.Value, 10, 32)
 		if err != nil || limit == 0 {
-			return nil, errors.New("`max_leases` must be a number from 1; leave it out for any number of leases")
+			return nil, errors.New("`max_leases` must be a positive integer; omit it for no limit")
 		}
 		k.maxLeases.Store(uint32(limit))
 	}
@@ -115,7 +115,7 @@ var keyPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
 
 func (e *fileEntry) digest() (sum [sha256.Size]byte, err error) {
 	if (e.Key == "") == (e.SHA256 == "") {
-		return sum, errors.New("give `key`, or `sha256`, the hex digits of its SHA-256")
+		return sum, errors.New("specify exactly one of `key` and `sha256` (its hex-encoded SHA-256)")
 	}
 	if e.Key == "" {
 		raw, err := hex.DecodeString(e.SHA256)
@@ -126,11 +126,11 @@ func (e *fileEntry) digest() (sum [sha256.Size]byte, err error) {
 		return [sha256.Size]byte(raw), nil
 	}
 	if len(e.Key) < MinKeyBytes || len(e.Key) > MaxKeyBytes || !keyPattern.MatchString(e.Key) {
-		return sum, fmt.Errorf("`key` must be %d to %d of A-Z a-z 0-9 . _ ~ + / - (= at its end), drawn at random: "+
-			"take one from `openssl rand -hex 32`", MinKeyBytes, MaxKeyBytes)
+		return sum, fmt.Errorf("`key` must be %d to %d random characters from A-Z a-z 0-9 . _ ~ + / - (and trailing =); "+
+			"generate one with `openssl rand -hex 32`", MinKeyBytes, MaxKeyBytes)
 	}
 	if weakness := mtls.Weakness(e.Key); weakness != "" {
-		return sum, fmt.Errorf("`key` %s: take one from `openssl rand -hex 32`", weakness)
+		return sum, fmt.Errorf("`key` %s; generate one with `openssl rand -hex 32`", weakness)
 	}
 	return sha256.Sum256([]byte(e.Key)), nil
 }
@@ -139,7 +139,7 @@ func parseVerbs(words []string) (set Verb, err error) {
 	for _, word := range words {
 		i := slices.IndexFunc(verbs, func(known namedVerb) bool { return known.name == word })
 		if i < 0 {
-			return 0, fmt.Errorf("a verb is read, write or admin%s", quoteIfSafe(word))
+			return 0, fmt.Errorf("verb must be read, write or admin%s", quoteIfSafe(word))
 		}
 		set |= verbs[i].verb
 	}
@@ -152,16 +152,16 @@ func parseVerbs(words []string) (set Verb, err error) {
 // parsePrefixes returns the prefixes in sorted order, or nil if they cover every name.
 func parsePrefixes(list []string) ([]string, error) {
 	if len(list) == 0 || len(list) > MaxPrefixes {
-		return nil, fmt.Errorf("`prefixes` must list the names that the key is for, at most %d: [web, jobs.nightly], "+
-			`or ["*"] for every name`, MaxPrefixes)
+		return nil, fmt.Errorf("`prefixes` must list the names that the key may access (at most %d), "+
+			`such as [web, jobs.nightly], or ["*"] for every name`, MaxPrefixes)
 	}
 	if len(list) == 1 && list[0] == wildcard {
 		return nil, nil
 	}
 	for _, p := range list {
 		if lease.ValidateName(p) != nil || strings.IndexByte(delimiters, p[len(p)-1]) >= 0 {
-			return nil, fmt.Errorf("a prefix is the beginning of a name, without the . or : that follows it%s; "+
-				`"*" is every name, and stands alone`, quoteIfSafe(p))
+			return nil, fmt.Errorf("prefix must be the start of a name, without a trailing . or :%s; "+
+				`"*" matches every name and must be the only prefix`, quoteIfSafe(p))
 		}
 	}
 	return minimalPrefixes(list), nil
@@ -182,7 +182,7 @@ func parseExpiry(s string) (expires time.Time, err error) {
 		expires, err = time.Parse(time.RFC3339, s)
 	}
 	if err != nil || expires.IsZero() { // the zero time would mean that the key never expires
-		return expires, errors.New("`expires` must be the first day on which the key is refused, such as 2027-01-31, " +
+		return expires, errors.New("`expires` must be the first day on which the key is rejected, such as 2027-01-31, " +
 			"or a time, such as 2027-01-31T18:00:00Z")
 	}
 	return expires, nil

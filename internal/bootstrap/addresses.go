@@ -133,11 +133,11 @@ func isFuture(t time.Time) bool { return time.Until(t) > 0 }
 func (a *addressSet) incompleteReason() string {
 	switch {
 	case isFuture(a.overflowUntil):
-		return fmt.Sprintf("has more than %d addresses to look at; name fewer in --join", MaxUnion)
+		return fmt.Sprintf("has more than %d addresses to probe; list fewer in --join", MaxUnion)
 	case a.lastLookup.started.IsZero():
-		return "has not looked --join up yet"
+		return "has not resolved --join yet"
 	case len(a.lastLookup.errs) > 0:
-		return "cannot look --join up: " + strings.Join(a.lastLookup.errs, "; ")
+		return "failed to resolve --join: " + strings.Join(a.lastLookup.errs, "; ")
 	}
 	return ""
 }

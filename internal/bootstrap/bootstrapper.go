@@ -13,7 +13,7 @@ import (
 
 // ErrClusterNameMismatch is returned by a probe of a node that has a different cluster name. Such a node can never be
 // in the same cluster as this one, so the agreement ignores its address.
-var ErrClusterNameMismatch = errors.New("belongs to another cluster name")
+var ErrClusterNameMismatch = errors.New("has a different cluster name")
 
 // A Prober sends this node's status to the node at an address and returns that node's status.
 type Prober interface {
@@ -92,12 +92,13 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 	cfg.Voters = min(cfg.Voters, cfg.ClusterSize)
 	promise, cluster, err := store.Load()
 	if err != nil {
-		return nil, fmt.Errorf("forming a group: %w", err)
+		return nil, fmt.Errorf("bootstrap cluster: %w", err)
 	}
 	if promise != nil && !promise.Has(cfg.ID) {
 		return nil,
 			fmt.Errorf(
-				"forming a group: the promise in the data directory (%s) is without this node, %s; move the data directory away and start again", formatPromise(*promise), cfg.ID)
+				"bootstrap cluster: the promise in the data directory (%s) does not list this node, %s; "+
+					"move the data directory away and restart", formatPromise(*promise), cfg.ID)
 	}
 	b := &Bootstrapper{
 		cfg: cfg, store: store, prober: prober,

@@ -66,7 +66,7 @@ func (o *observations) indexProbes() {
 		}
 		if other, duplicate := o.nodes[a.status.ID]; duplicate && other.Instance != a.status.Instance {
 			o.problems = append(o.problems,
-				fmt.Sprintf("%s: two processes use the identity %s: a data directory was copied; remove the copy", addr,
+				fmt.Sprintf("%s: two processes share node ID %s because a data directory was copied; remove the copy", addr,
 					a.status.ID))
 			continue
 		}
@@ -92,8 +92,8 @@ func (o *observations) decideAfterPromise() (action, error) {
 		case n.Phase == Joined && promise.Has(id) && !same:
 			s.retract = true
 		case n.Phase == Joined && !same:
-			s.waitReason = fmt.Sprintf("this node has promised to found a group of %s, but %s at %s %s; waiting for a node on "+
-				"the list to join that group. If none does, move the data directories of all on the list away and start again",
+			s.waitReason = fmt.Sprintf("this node promised to bootstrap a cluster of %s, but %s at %s %s; waiting for a "+
+				"listed node to join that cluster. If none does, move the data directories of all listed nodes away and restart",
 				formatPromise(promise), id, n.Address, describeBinding(n))
 		case n.Phase == Joined, n.Promise != nil && !same:
 			conflict = &ConflictError{Mine: promise, Theirs: describeBinding(n), ID: id, Address: n.Address}
@@ -111,8 +111,8 @@ func (o *observations) decideAfterPromise() (action, error) {
 	if len(missing) == 0 {
 		return action{bootstrap: true}, nil
 	}
-	return action{waitReason: "this node has promised; waiting for the same promise of " + strings.Join(missing, ", ") +
-		". If one of them is gone for good, move the data directories of all away and start again"}, nil
+	return action{waitReason: "this node promised to bootstrap; waiting for the same promise from " + strings.Join(missing, ", ") +
+		". If one of them is permanently lost, move the data directories of all nodes away and restart"}, nil
 }
 
 // decideBeforePromise returns the action for a node that has not promised. The node joins an existing cluster,
@@ -125,12 +125,12 @@ func (o *observations) decideBeforePromise() (action, error) {
 	switch {
 	case bound == nil:
 	case bound.Phase == Joined && !o.probedAll():
-		return action{waitReason: fmt.Sprintf("cluster %s at %s is formed; asking the other addresses whether there is another",
+		return action{waitReason: fmt.Sprintf("discovered cluster %s at %s; probing the remaining addresses for other clusters",
 			bound.ClusterID, bound.Address)}, nil
 	case bound.Phase == Joined:
 		return action{join: o.existingCluster(*bound)}, nil
 	case !bound.Promise.Has(o.self.ID):
-		return action{waitReason: fmt.Sprintf("a group of %s is forming without this node; waiting to be taken in",
+		return action{waitReason: fmt.Sprintf("a cluster of %s is bootstrapping without this node; waiting to join it",
 			formatPromise(*bound.Promise))}, nil
 	}
 	if o.self.JoinOnly {
@@ -143,8 +143,8 @@ func (o *observations) decideBeforePromise() (action, error) {
 		return action{waitReason: reason}, nil
 	}
 	if bound != nil {
-		return action{waitReason: "another node has promised to found a group of " + formatPromise(*bound.Promise) +
-			", which does not fit this node"}, nil
+		return action{waitReason: "another node promised to bootstrap a cluster of " + formatPromise(*bound.Promise) +
+			", which is incompatible with this node"}, nil
 	}
 	return o.propose(), nil
 }
@@ -158,11 +158,11 @@ func (o *observations) propose() action {
 	promise := lowestIDList(o.nodes, o.self.ClusterSize, o.self.Voters)
 	switch {
 	case o.now.Sub(s.agreed.since) < o.stabilityWindow:
-		s.waitReason = "all candidates agree; waiting for that to last " + o.stabilityWindow.String()
+		s.waitReason = "all candidates agree; waiting for the agreement to remain stable for " + o.stabilityWindow.String()
 	case !o.lookupStarted.After(s.agreed.since):
-		s.waitReason = "all candidates agree; waiting for --join to be looked up once more"
+		s.waitReason = "all candidates agree; waiting for --join to be resolved again"
 	case !promise.Has(o.self.ID):
-		s.waitReason = fmt.Sprintf("%s are enough for cluster size %d; this node is one more and waits to be taken in",
+		s.waitReason = fmt.Sprintf("%s are enough for cluster size %d; this node will join after they bootstrap",
 			strings.Join(promise.Nodes, ", "), o.self.ClusterSize)
 	default:
 		s.promise = &promise
@@ -192,7 +192,7 @@ func (o *observations) findBoundNode() (first *Status, conflict string, err erro
 			return nil, "", &LostPromiseError{ID: o.self.ID, ClusterID: n.ClusterID, Address: n.Address}
 		case first != nil && boundClusterID(n) != boundClusterID(*first):
 			return nil, fmt.Sprintf(
-				"the join addresses lead to different groups: %s at %s %s, but %s at %s %s; remove the wrong one from --join",
+				"the join addresses lead to different clusters: %s at %s %s, but %s at %s %s; remove the wrong one from --join",
 				first.ID, first.Address, describeBinding(*first), n.ID, n.Address, describeBinding(n)), nil
 		case first == nil || first.Phase == Promised:
 			first = &n
@@ -240,7 +240,8 @@ func (o *observations) probedAll() bool {
 // joinOnlyWaitReason explains why a node that may only join an existing cluster is still waiting.
 func (o *observations) joinOnlyWaitReason() string {
 	reason := fmt.Sprintf(
-		"this node founds no group (--cluster-state existing, or --member never) and looks for one: %d other nodes found, none belongs to one", len(o.nodes)-1)
+		"waiting for an existing cluster (--cluster-state existing or --member never): "+
+			"%d other nodes found, none of which belongs to a cluster", len(o.nodes)-1)
 	problems := append(o.problems, o.foreign...)
 	if o.self.Incomplete != "" {
 		problems = append(problems, "this node "+o.self.Incomplete)
@@ -249,8 +250,8 @@ func (o *observations) joinOnlyWaitReason() string {
 		reason += "; " + strings.Join(problems, "; ")
 	}
 	if len(o.nodes) > 1 {
-		reason += "; if the data of the whole group is lost, and no disk is only unmounted: wait for the longest TTL in use, and " +
-			"start all with --cluster-state new"
+		reason += "; if all of the cluster's data is lost, and no disk is merely unmounted, wait for the longest TTL in use, " +
+			"then start all nodes with --cluster-state new"
 	}
 	return reason
 }
@@ -272,7 +273,7 @@ func (o *observations) agreementBlocker() string {
 	problems := o.problems
 	for _, addr := range o.self.Union {
 		if _, ok := o.probes[addr]; !ok {
-			problems = append(problems, addr+": just heard of")
+			problems = append(problems, addr+": not probed yet")
 		}
 	}
 	eligible, idByName := 0, map[string]string{}
@@ -281,8 +282,8 @@ func (o *observations) agreementBlocker() string {
 		if !n.JoinOnly {
 			eligible++
 			if other, taken := idByName[n.Name]; taken {
-				problems = append(problems, fmt.Sprintf("%s and %s have the same name; give each its own --node", o.describeNode(other),
-					o.describeNode(id)))
+				problems = append(problems, fmt.Sprintf("%s and %s have the same name; set a unique --node on each",
+					o.describeNode(other), o.describeNode(id)))
 			}
 			idByName[n.Name] = id
 		}
@@ -301,13 +302,13 @@ func (o *observations) agreementBlocker() string {
 		return "not all candidates agree: " + strings.Join(problems, "; ")
 	}
 	if eligible < o.self.ClusterSize {
-		advice := "add the others to --join"
+		advice := "add the remaining nodes to --join"
 		if len(o.foreign) > 0 {
-			advice = strings.Join(o.foreign, "; ") + ": give all the same --cluster-name, or correct --join"
+			advice = strings.Join(o.foreign, "; ") + "; set the same --cluster-name on all nodes, or correct --join"
 		}
 		reason := fmt.Sprintf("%d of %d nodes found; %s", eligible, o.self.ClusterSize, advice)
 		if others := len(o.nodes) - eligible; others > 0 {
-			reason += fmt.Sprintf("; %d more wait for a group that exists (--cluster-state existing, or --member never)", others)
+			reason += fmt.Sprintf("; %d more waiting for an existing cluster (--cluster-state existing or --member never)", others)
 		}
 		return reason
 	}
@@ -322,12 +323,12 @@ func (o *observations) disagreement(n Status) string {
 	case n.Incomplete != "":
 		return n.Incomplete
 	case !n.JoinOnly && (n.ClusterSize != o.self.ClusterSize || n.Voters != o.self.Voters):
-		return fmt.Sprintf("has --cluster-size %d and %d voters, this node has %d and %d; make them equal", n.ClusterSize,
-			n.Voters, o.self.ClusterSize, o.self.Voters)
+		return fmt.Sprintf("has --cluster-size %d and %d voters, but this node has %d and %d; use the same values on all nodes",
+			n.ClusterSize, n.Voters, o.self.ClusterSize, o.self.Voters)
 	case n.Phase == Writing:
 		return "is writing a promise"
 	case !slices.Equal(n.Union, o.self.Union):
-		return "knows of other candidates: " + strings.Join(n.Union, ", ")
+		return "has a different candidate list: " + strings.Join(n.Union, ", ")
 	}
 	return ""
 }

@@ -67,7 +67,7 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 	existing.JoinOnly = true
 	namesake := c
 	namesake.Name = "b"
-	partial.Incomplete = "cannot look --join up: no such host"
+	partial.Incomplete = "failed to resolve --join: no such host"
 	joining.Phase, joining.ClusterID = Joining, "another"
 	later := withPromise(b, "a", "b", "c")
 	later.Promise.Level = 1
@@ -76,24 +76,24 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 		why   string
 		allow bool
 	}{
-		"all agree":             {net: stubProber{"b:1": b, "c:1": c}, allow: true, why: "waiting for the same promise of b"},
-		"one has promised it":   {net: stubProber{"b:1": withPromise(b, "a", "b", "c"), "c:1": c}, allow: true, why: "promise of c"},
+		"all agree":             {net: stubProber{"b:1": b, "c:1": c}, allow: true, why: "waiting for the same promise from b"},
+		"one has promised it":   {net: stubProber{"b:1": withPromise(b, "a", "b", "c"), "c:1": c}, allow: true, why: "promise from c"},
 		"unreachable":           {net: stubProber{"b:1": b}, why: "c:1"},
-		"other union":           {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): knows of other candidates: a:1, b:1, c:1, d:1"},
+		"other union":           {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): has a different candidate list: a:1, b:1, c:1, d:1"},
 		"writing":               {net: stubProber{"b:1": b, "c:1": writing}, why: "is writing"},
 		"other size":            {net: stubProber{"b:1": b, "c:1": bigger}, why: "--cluster-size"},
-		"two of one name":       {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; give each its own --node"},
+		"two of one name":       {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; set a unique --node on each"},
 		"other protocol":        {net: stubProber{"b:1": b, "c:1": older}, why: "version 1"},
-		"one waits for a group": {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the others to --join; 1 more wait"},
+		"one waits for a group": {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the remaining nodes to --join; 1 more wait"},
 		"other cluster name": {net: stubProber{"b:1": b, "c:1": foreignNode},
-			why: "2 of 3 nodes found; c:1 belongs to another cluster name: give all the same --cluster-name"},
-		"one knows not all":     {net: stubProber{"b:1": b, "c:1": partial}, why: "c (c at c:1): cannot look --join up: no such host"},
-		"one has met a group":   {net: stubProber{"b:1": b, "c:1": joining}, why: "asks cluster another"},
+			why: "2 of 3 nodes found; c:1 has a different cluster name; set the same --cluster-name"},
+		"one knows not all":     {net: stubProber{"b:1": b, "c:1": partial}, why: "c (c at c:1): failed to resolve --join: no such host"},
+		"one has met a group":   {net: stubProber{"b:1": b, "c:1": joining}, why: "is joining cluster another"},
 		"too few":               {net: stubProber{"b:1": b, "c:1": b}, why: "2 of 3"},
 		"copied":                {net: stubProber{"b:1": b, "c:1": freshStatus("a", all...)}, why: "copied"},
-		"promised another list": {net: stubProber{"b:1": withPromise(b, "a", "b", "z"), "c:1": c}, why: "does not fit"},
+		"promised another list": {net: stubProber{"b:1": withPromise(b, "a", "b", "z"), "c:1": c}, why: "is incompatible"},
 		"promised without us":   {net: stubProber{"b:1": withPromise(b, "b", "c", "z"), "c:1": c}, why: "without this node"},
-		"promised later level":  {net: stubProber{"b:1": later, "c:1": c}, why: "does not fit"},
+		"promised later level":  {net: stubProber{"b:1": later, "c:1": c}, why: "is incompatible"},
 		"listed node missing":   {net: stubProber{"b:1": withPromise(b, "a", "b", "c")}, why: "c:1"},
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestWaitReason_UnreachableAddress_AppearsOnce(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, _ = f.Run(ctx)
-		if want := "not all candidates agree: b:1: cannot be reached (" + errNet.Error() + ")"; f.WaitReason() != want {
+		if want := "not all candidates agree: b:1: unreachable (" + errNet.Error() + ")"; f.WaitReason() != want {
 			t.Errorf("%s\nwant %s", f.WaitReason(), want)
 		}
 	})

@@ -106,7 +106,7 @@ func TestDiscovery_OneLookupFails_BlocksAllPromises(t *testing.T) {
 				t.Errorf("%s does not say why: %s", n.cfg.ID, n.waitReason())
 			}
 		}
-		if !strings.Contains(w.nodes[0].waitReason(), "n_a (node-n_a at "+addrOf(2)+"): cannot look --join up") {
+		if !strings.Contains(w.nodes[0].waitReason(), "n_a (node-n_a at "+addrOf(2)+"): failed to resolve --join") {
 			t.Errorf("it is not said whose lookup fails: %s", w.nodes[0].waitReason())
 		}
 		d.set(nil, addrsOf(0, 1)...)
@@ -125,7 +125,7 @@ func TestDiscovery_FirstLookupPending_NoPromise(t *testing.T) {
 		startAll(t, w)
 		time.Sleep(time.Minute)
 		assertNoPromises(t, w)
-		if why := w.nodes[0].waitReason(); !strings.Contains(why, "has not looked --join up yet") {
+		if why := w.nodes[0].waitReason(); !strings.Contains(why, "has not resolved --join yet") {
 			t.Errorf("waiting: %s", why)
 		}
 		if u := w.nodes[2].running().Status().Union; len(u) != 3 {
@@ -150,7 +150,7 @@ func TestDiscovery_LookupPredatesAgreement_IsRepeated(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		assertNoPromises(t, w)
-		if !strings.Contains(n.waitReason(), "looked up once more") {
+		if !strings.Contains(n.waitReason(), "resolved again") {
 			t.Errorf("waiting: %s", n.waitReason())
 		}
 		if !w.awaitBootstrapped(2, 5*time.Minute) {

@@ -24,8 +24,8 @@ func UnreachableFamilyHint(reachable map[string]bool) string {
 	}
 	for dead, names := range [][2]string{{"IPv4", "IPv6"}, {"IPv6", "IPv4"}} {
 		if down[dead] > 0 && up[dead] == 0 && up[1-dead] > 0 && down[1-dead] == 0 {
-			return "no " + names[0] + " address answers, and all " + names[1] + " addresses do: let the sidecars listen on both " +
-				"(--peer-addr :5626), or give --join only " + names[1] + " addresses"
+			return "no " + names[0] + " address is reachable, but all " + names[1] + " addresses are; listen on both families " +
+				"(--peer-addr :5626), or use only " + names[1] + " addresses in --join"
 		}
 	}
 	return ""

@@ -10,8 +10,8 @@ func TestUnreachableFamilyHint_OneFamilyFails_GivesAdvice(t *testing.T) {
 		answers map[string]bool
 		want    string
 	}{
-		{map[string]bool{"10.0.0.1:1": true, "10.0.0.2:1": true, "[fd00::1]:1": false, "[fd00::2]:1": false}, "no IPv6 address answers"},
-		{map[string]bool{"10.0.0.1:1": false, "[fd00::1]:1": true, "web:1": false}, "no IPv4 address answers"},
+		{map[string]bool{"10.0.0.1:1": true, "10.0.0.2:1": true, "[fd00::1]:1": false, "[fd00::2]:1": false}, "no IPv6 address is reachable"},
+		{map[string]bool{"10.0.0.1:1": false, "[fd00::1]:1": true, "web:1": false}, "no IPv4 address is reachable"},
 		{map[string]bool{"10.0.0.1:1": true, "10.0.0.2:1": false, "[fd00::1]:1": false}, ""},
 		{map[string]bool{"10.0.0.1:1": true, "[fd00::1]:1": true, "[fd00::2]:1": false}, ""},
 		{map[string]bool{"10.0.0.1:1": false, "10.0.0.2:1": false}, ""},
@@ -28,7 +28,7 @@ func TestAgreementBlocker_OneFamilyFails_ReportsItFirst(t *testing.T) {
 		"10.0.0.1:1": {status: Status{ID: "a"}}, "[fd00::1]:1": {err: errNet},
 	}}
 	f.indexProbes()
-	if why := f.agreementBlocker(); !strings.HasPrefix(why, "not all candidates agree: no IPv6 address answers") {
+	if why := f.agreementBlocker(); !strings.HasPrefix(why, "not all candidates agree: no IPv6 address is reachable") {
 		t.Error(why)
 	}
 }

@@ -71,7 +71,7 @@ func TestJoinOnly_NeitherCountsNorBlocksBootstrap(t *testing.T) {
 		assertNoPromises(t, w)
 		if why := w.nodes[0].waitReason(); !strings.Contains(why, "--cluster-state existing") ||
 			!strings.Contains(why, "3 other nodes found") || !strings.Contains(why, addrOf(4)) ||
-			!strings.Contains(why, "start all with --cluster-state new") {
+			!strings.Contains(why, "start all nodes with --cluster-state new") {
 			t.Errorf("waiting: %s", why)
 		}
 		w.nodes[4].start(t)
@@ -92,7 +92,7 @@ func TestJoinOnly_NoCluster_ReportsUnreachableAddresses(t *testing.T) {
 		n.useDiscovery().set(errLookup, addrOf(1))
 		n.start(t)
 		time.Sleep(time.Minute)
-		for _, part := range []string{addrOf(1), "cannot be reached", errLookup.Error()} {
+		for _, part := range []string{addrOf(1), "unreachable", errLookup.Error()} {
 			if !strings.Contains(n.waitReason(), part) {
 				t.Errorf("%q is not said: %s", part, n.waitReason())
 			}
@@ -171,7 +171,7 @@ func TestJoin_JoiningNode_BlocksNewBootstrap(t *testing.T) {
 				t.Errorf("%s promised %v", n.cfg.ID, n.storedPromises())
 			}
 		}
-		if why := w.nodes[2].waitReason(); !strings.Contains(why, addrOf(0)) || !strings.Contains(why, "asks cluster "+cluster) {
+		if why := w.nodes[2].waitReason(); !strings.Contains(why, addrOf(0)) || !strings.Contains(why, "is joining cluster "+cluster) {
 			t.Errorf("waiting: %s", why)
 		}
 		w.nodes[0].start(t) // the cluster returns
@@ -247,7 +247,7 @@ func TestJoin_LostClusterExpires_AllowsNewBootstrap(t *testing.T) {
 		d.set(nil)
 		time.Sleep(time.Minute) // no address expires while the node is joining
 		d.setDelay(time.Hour)
-		if r, err := n.runAgain(time.Second); err == nil || !strings.Contains(n.running().Status().Incomplete, "not looked") {
+		if r, err := n.runAgain(time.Second); err == nil || !strings.Contains(n.running().Status().Incomplete, "not resolved") {
 			t.Errorf("what was looked up before still counts: %+v, %+v", r, n.running().Status())
 		}
 		d.setDelay(0)

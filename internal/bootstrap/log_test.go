@@ -22,7 +22,7 @@ func TestLogWaitReason_Startup_SkipsTransientReasons(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, _ = f.Run(ctx)
-		if strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), "b:1: cannot be reached") {
+		if strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), "b:1: unreachable") {
 			t.Errorf("%s", &log)
 		}
 	})

@@ -26,11 +26,11 @@ func (p Promise) Has(id string) bool { return slices.Contains(p.Nodes, id) }
 // Validate returns an error if p could not have resulted from an agreement.
 func (p Promise) Validate() error {
 	if n := len(p.Nodes); n == 0 || n > MaxSize || p.Voters < 1 || p.Voters > n {
-		return fmt.Errorf("a promise of %d voters of %d nodes", p.Voters, n)
+		return fmt.Errorf("invalid promise: %d voters out of %d nodes", p.Voters, n)
 	}
 	for i, id := range p.Nodes {
 		if id == "" || (i > 0 && p.Nodes[i-1] >= id) {
-			return fmt.Errorf("a promise whose list is not in order at %.40q", id)
+			return fmt.Errorf("invalid promise: node ID %.40q is empty, duplicated or out of order", id)
 		}
 	}
 	return nil
@@ -83,8 +83,8 @@ type ConflictError struct {
 
 func (e *ConflictError) Error() string {
 	return fmt.Sprintf(
-		"this node promised to found a group of %s (cluster %s), but %s at %s %s. Way out: decide which group is to be; "+
-			"on each node that is not of it, stop sidelock, move the data directory away and start again",
+		"this node promised to bootstrap a cluster of %s (cluster %s), but %s at %s %s. To recover, decide which cluster "+
+			"to keep; on each node outside it, stop sidelock, move the data directory away and restart",
 		formatPromise(e.Mine), e.Mine.ClusterID(), e.ID, e.Address, e.Theirs)
 }
 
@@ -97,8 +97,9 @@ type LostPromiseError struct {
 
 func (e *LostPromiseError) Error() string {
 	return fmt.Sprintf(
-		"cluster %s (seen at %s) lists this node, %s, as a founding member, but its data directory has forgotten the promise: a part of it was lost. "+
-			"Way out: stop this node, move its data directory away and start again; it is a new node then, which the group takes in", e.ClusterID, e.Address, e.ID)
+		"cluster %s (seen at %s) lists this node, %s, as an initial member, but the promise is missing from its data directory, "+
+			"which was partially lost. To recover, stop this node, move its data directory away and restart; "+
+			"it will join the cluster as a new node", e.ClusterID, e.Address, e.ID)
 }
 
 func formatPromise(p Promise) string {
@@ -111,9 +112,9 @@ func describeBinding(s Status) string {
 	case s.Phase == Joined:
 		return "belongs to cluster " + s.ClusterID
 	case s.Phase == Joining:
-		return "asks cluster " + s.ClusterID + " to take it in"
+		return "is joining cluster " + s.ClusterID
 	case s.Promise != nil:
-		return "promised to found a group of " + formatPromise(*s.Promise)
+		return "promised to bootstrap a cluster of " + formatPromise(*s.Promise)
 	}
 	return "is " + string(s.Phase)
 }

@@ -32,7 +32,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 		start := time.Now()
 		probes := b.probeRound(ctx)
 		if err := ctx.Err(); err != nil {
-			return Result{}, fmt.Errorf("forming a group: %w; until then: %s", context.Cause(ctx), b.WaitReason())
+			return Result{}, fmt.Errorf("bootstrap cluster: %w; last status: %s", context.Cause(ctx), b.WaitReason())
 		}
 		if time.Since(start) > b.maxRoundDuration(len(probes)) {
 			continue // the process was suspended, so the results are stale
@@ -49,7 +49,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 			changed = time.Now()
 			continue // no delay: other nodes are waiting for this promise
 		case next.retract:
-			b.cfg.Logger.Info("a node of the list has joined another group; dropping the promise to found one")
+			b.cfg.Logger.Info("listed node joined another cluster; retracting bootstrap promise")
 			if err := b.Retract(); err != nil {
 				return Result{}, err
 			}
@@ -79,7 +79,7 @@ func (b *Bootstrapper) decide(probes map[string]probeResult) (action, error) {
 	case s.promise != nil:
 		b.status.Phase = Writing
 	case s.join != nil:
-		b.cfg.Logger.Info("met a group; asking it to take this node in", "cluster_id", s.join.ClusterID, "address",
+		b.cfg.Logger.Info("discovered existing cluster; requesting to join", "cluster_id", s.join.ClusterID, "address",
 			s.join.Address)
 		b.status.Phase, b.status.ClusterID = Joining, s.join.ClusterID // so that others do not list this node
 		b.addrs.pinCluster(*s.join)
@@ -103,7 +103,7 @@ func (b *Bootstrapper) resetJoining() {
 // node has joined or promised can no longer exist.
 func (b *Bootstrapper) Retract() error {
 	if err := b.store.Unbind(); err != nil {
-		return fmt.Errorf("leaving a group that is gone: %w", err)
+		return fmt.Errorf("leave defunct cluster: %w", err)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -135,7 +135,7 @@ func (b *Bootstrapper) logWaitReason(reason string) {
 		return
 	}
 	b.logged, b.loggedAt = reason, time.Now()
-	b.cfg.Logger.Info("waiting to form a group", "reason", reason)
+	b.cfg.Logger.Info("waiting to bootstrap or join a cluster", "reason", reason)
 }
 
 // waitForNextRound sleeps for PollInterval, or longer if nothing has changed for a while. The delay is capped at the
@@ -157,12 +157,12 @@ func sleep(ctx context.Context, d time.Duration) {
 
 // makePromise persists a promise and then publishes it.
 func (b *Bootstrapper) makePromise(p Promise) error {
-	b.cfg.Logger.Info("promising to found a group", "nodes", p.Nodes, "voters", p.Voters, "cluster_id", p.ClusterID())
+	b.cfg.Logger.Info("promising to bootstrap cluster", "nodes", p.Nodes, "voters", p.Voters, "cluster_id", p.ClusterID())
 	b.mu.Lock()
 	members := p.labels(b.labels)
 	b.mu.Unlock()
 	if err := b.store.SavePromise(p, members); err != nil {
-		return fmt.Errorf("writing the promise to found a group: %w", err)
+		return fmt.Errorf("save bootstrap promise: %w", err)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -175,10 +175,10 @@ func (b *Bootstrapper) completeBootstrap() (Result, error) {
 	p := *b.Status().Promise
 	cluster := p.ClusterID()
 	if err := b.store.SaveJoined(p); err != nil {
-		return Result{}, fmt.Errorf("writing membership of cluster %s: %w", cluster, err)
+		return Result{}, fmt.Errorf("save membership of cluster %s: %w", cluster, err)
 	}
 	b.MarkJoined(cluster)
-	b.cfg.Logger.Info("group formed", "cluster_id", cluster, "members", len(p.Nodes))
+	b.cfg.Logger.Info("bootstrapped cluster", "cluster_id", cluster, "members", len(p.Nodes))
 	return Result{ClusterID: cluster, Members: b.Status().Members}, nil
 }
 
@@ -238,7 +238,7 @@ func (b *Bootstrapper) probe(ctx context.Context, addr string, self Status) prob
 		return probeResult{err: err}
 	}
 	if err != nil {
-		return probeResult{err: fmt.Errorf("cannot be reached (%w)", err)}
+		return probeResult{err: fmt.Errorf("unreachable (%w)", err)}
 	}
 	return probeResult{status: s, err: s.Validate()}
 }

@@ -121,7 +121,7 @@ func (s schedule) run(t *testing.T) (err error) {
 func (s schedule) needsOperator(w *simNetwork) bool {
 	forgot := slices.ContainsFunc(s.faults, func(f fault) bool { return f.crash && len(s.joins[f.node]) == 0 })
 	return forgot && slices.ContainsFunc(w.nodes, func(n *simNode) bool {
-		return strings.Contains(fmt.Sprint(n.waitReason(), n.failure()), "Way out")
+		return strings.Contains(fmt.Sprint(n.waitReason(), n.failure()), "To recover")
 	})
 }
 

@@ -53,14 +53,15 @@ type Status struct {
 func (s Status) Validate() error {
 	if s.Protocol != ProtocolVersion && s.Phase != Joined {
 		return fmt.Errorf(
-			"speaks version %d of the forming protocol, this node version %d; run the same sidelock version on all nodes until the group is formed", s.Protocol, ProtocolVersion)
+			"uses bootstrap protocol version %d, but this node uses version %d; "+
+				"run the same sidelock version on all nodes until the cluster is bootstrapped", s.Protocol, ProtocolVersion)
 	}
 	if len(s.Candidates) > MaxUnion || len(s.Union) > MaxUnion || len(s.Members) > MaxMembers {
-		return fmt.Errorf("reports %d candidates, a union of %d, %d members: too many", len(s.Candidates), len(s.Union),
+		return fmt.Errorf("status too large: %d candidates, union of %d, %d members", len(s.Candidates), len(s.Union),
 			len(s.Members))
 	}
 	if s.ID == "" || s.Address == "" {
-		return fmt.Errorf("reports the node ID %.40q and the address %.40q", s.ID, s.Address)
+		return fmt.Errorf("status is missing a node ID or address: ID %.40q, address %.40q", s.ID, s.Address)
 	}
 	return s.validatePhase()
 }
@@ -80,7 +81,7 @@ func (s Status) validatePhase() error {
 		valid = member
 	}
 	if !valid {
-		return fmt.Errorf("reports the phase %.40q, which does not fit its promise or its cluster", s.Phase)
+		return fmt.Errorf("status has phase %.40q, which is inconsistent with its promise or cluster ID", s.Phase)
 	}
 	if bound {
 		return s.Promise.Validate()

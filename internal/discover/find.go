@@ -55,7 +55,7 @@ func (f *Finder) Find(ctx context.Context) (addresses []string, errs []error) {
 	found.addresses = slices.Compact(found.addresses)
 	if n := len(found.addresses); n > MaxAddresses {
 		found.addresses = found.addresses[:MaxAddresses]
-		found.errs = append(found.errs, fmt.Errorf("--join leads to %d addresses, at most %d are looked at: name fewer",
+		found.errs = append(found.errs, fmt.Errorf("--join resolves to %d addresses, but the limit is %d; list fewer",
 			n, MaxAddresses))
 	}
 	return found.addresses, found.errs
@@ -88,7 +88,7 @@ func withTimeout(spec string, lookup source) source {
 	timedOut := func(ctx context.Context) lookupResult {
 		err := context.Cause(ctx)
 		if errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("no answer yet")
+			err = errors.New("no response yet")
 		}
 		return lookupResult{last.Load().addresses, annotateErrors(spec, []error{err})}
 	}
@@ -123,7 +123,7 @@ func withTimeout(spec string, lookup source) source {
 // annotateErrors prefixes each error with its --join entry and limits the number of errors.
 func annotateErrors(spec string, errs []error) []error {
 	if n := len(errs); n > maxErrors {
-		errs = append(errs[:maxErrors:maxErrors], fmt.Errorf("%d more faults", n-maxErrors))
+		errs = append(errs[:maxErrors:maxErrors], fmt.Errorf("%d more errors", n-maxErrors))
 	}
 	for i, err := range errs {
 		errs[i] = fmt.Errorf("%s: %w", spec, err)

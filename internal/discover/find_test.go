@@ -27,14 +27,14 @@ func TestParse_InvalidEntry_ErrorNamesIt(t *testing.T) {
 		"web:0":             "port 0",
 		"web:65536":         "host:port",
 		":5626":             "neither an IP address nor a host name",
-		"0.0.0.0:5626":      "every interface",
+		"0.0.0.0:5626":      "wildcard address",
 		"we!rd:5626":        "neither an IP address nor a host name",
 		"dns:web":           "dns:name:port",
 		"dns::5626":         "dns:name:port",
 		"dns:web:0":         "port 0",
 		"dns:we!rd:1":       "not a host name",
-		"dns:10.0.0.1:5626": "leave dns: out",
-		"dns:[fd00::1]:1":   "leave dns: out",
+		"dns:10.0.0.1:5626": "omit the dns: prefix",
+		"dns:[fd00::1]:1":   "omit the dns: prefix",
 		"srv:":              "srv:name",
 		"srv:web:5626":      "srv:name",
 		"srv:10.0.0.1":      "srv:name",
@@ -93,10 +93,10 @@ func TestFind_LookupFails_ReturnsError(t *testing.T) {
 		{"dns:broken:1", "", []string{"i/o timeout"}},
 		{"srv:nobody", "", []string{"srv:nobody: lookup nobody: no such host"}},
 		{"srv:none", "", []string{"no SRV records"}},
-		{"srv:off", "", []string{"of no use"}},
-		{"srv:lame", "10.0.0.1:1", []string{"gone. has no addresses", "of no use"}},
+		{"srv:off", "", []string{"unusable SRV record"}},
+		{"srv:lame", "10.0.0.1:1", []string{"gone. has no addresses", "unusable SRV record"}},
 		{"file:" + tempPath(t), "", []string{"no such file"}},
-		{"file:" + empty, "", []string{"names no address"}},
+		{"file:" + empty, "", []string{"contains no addresses"}},
 		{"file:" + torn, "10.0.0.1:5626", []string{"line 2: \"10.0.0.2:\""}},
 	} {
 		t.Run(c.spec, func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestFind_TooManyResults_TruncatesWithError(t *testing.T) {
 		t.Errorf("%d addresses, faults %v", len(got), faults)
 	}
 	if _, faults := newFinder(t, z, "srv:many").Find(t.Context()); len(faults) != maxErrors+1 ||
-		!strings.Contains(faults[maxErrors].Error(), "more faults") {
+		!strings.Contains(faults[maxErrors].Error(), "more errors") {
 		t.Errorf("%d faults: %v", len(faults), faults)
 	}
 }
@@ -160,7 +160,7 @@ func TestFind_SourceHangs_ReturnsOtherSources(t *testing.T) {
 		f := newFinder(t, z, "dns:slow:1", "dns:web:1", "web-0:1")
 		for round := range 3 {
 			begin := time.Now()
-			expectFind(t, f, "10.0.0.1:1 web-0:1", "dns:slow:1: no answer yet")
+			expectFind(t, f, "10.0.0.1:1 web-0:1", "dns:slow:1: no response yet")
 			if took := time.Since(begin); took > LookupTimeout {
 				t.Errorf("round %d took %v", round, took)
 			}

@@ -47,7 +47,7 @@ func hostSource(name string, port uint16) source {
 		case err == nil && len(addresses) > 0:
 			return lookupResult{addresses: addresses}
 		case err == nil, dnsErr != nil && dnsErr.IsNotFound:
-			return lookupResult{errs: []error{fmt.Errorf("%s has no addresses: there is no such name, or nothing behind it yet", name)}}
+			return lookupResult{errs: []error{fmt.Errorf("%s has no addresses: name does not exist or has no records yet", name)}}
 		}
 		found := lookupAll(ctx, r, singleFamily("ip4"), singleFamily("ip6"))
 		found.errs = []error{err}
@@ -65,16 +65,16 @@ func srvSource(name string) source {
 		case err != nil:
 			errs = append(errs, err) // some of the records may still be valid
 		case len(records) == 0:
-			errs = append(errs, errors.New("there are no SRV records"))
+			errs = append(errs, errors.New("no SRV records found"))
 		}
 		if n := len(records); n > MaxAddresses {
 			records = records[:MaxAddresses]
-			errs = append(errs, fmt.Errorf("%d SRV records, at most %d are looked at", n, MaxAddresses))
+			errs = append(errs, fmt.Errorf("found %d SRV records, but the limit is %d", n, MaxAddresses))
 		}
 		var targets []source
 		for _, record := range records {
 			if record.Target == "." || record.Target == "" || record.Port == 0 {
-				errs = append(errs, fmt.Errorf("the SRV record with target %q and port %d is of no use", record.Target,
+				errs = append(errs, fmt.Errorf("unusable SRV record with target %q and port %d", record.Target,
 					record.Port))
 				continue
 			}
@@ -107,7 +107,7 @@ func fileSource(path string) source {
 		}
 		if len(found.addresses)+len(found.errs) == 0 {
 			found.errs = []error{
-				errors.New("the file names no address: is it being written? Write another and rename it into place")}
+				errors.New("file contains no addresses and may be partially written; update it with an atomic rename")}
 		}
 		return found
 	}

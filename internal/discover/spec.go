@@ -57,11 +57,11 @@ func parseDNS(spec, rest string) (source, error) {
 	case err != nil || name == "":
 		return nil, fmt.Errorf("%q is not dns:name:port, such as dns:sidelock.default.svc:5626", spec)
 	case isIPAddress(name):
-		return nil, fmt.Errorf("%q: %s is an address already; leave dns: out", spec, name)
+		return nil, fmt.Errorf("%q: %s is already an IP address; omit the dns: prefix", spec, name)
 	case !isHostName(name):
 		return nil, fmt.Errorf("%q: %q is not a host name", spec, name)
 	case port == 0:
-		return nil, fmt.Errorf("%q: nobody can dial port 0", spec)
+		return nil, fmt.Errorf("%q: cannot dial port 0", spec)
 	}
 	return hostSource(name, port), nil
 }
@@ -73,7 +73,7 @@ func checkAddress(addr string) error {
 	case err != nil:
 		return fmt.Errorf("%q is not host:port, such as 10.0.0.2:5626", addr)
 	case port == 0:
-		return fmt.Errorf("%q: nobody can dial port 0", addr)
+		return fmt.Errorf("%q: cannot dial port 0", addr)
 	}
 	return CheckHost(host)
 }
@@ -92,7 +92,7 @@ func splitHostPort(addr string) (string, uint16, error) {
 func CheckHost(host string) error {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		if addr.IsUnspecified() {
-			return fmt.Errorf("%s is every interface, not an address that others can dial", host)
+			return fmt.Errorf("%s is a wildcard address, which other nodes cannot dial", host)
 		}
 		return nil
 	}

@@ -23,7 +23,7 @@ func (p *Mux) dialTimeout(ctx context.Context, connectTimeout time.Duration, k K
 	if address := p.cfg.Registry.Get(nodeID).Address; address != "" {
 		conn, h, err = p.dialAddr(ctx, connectTimeout, k, address, nodeID)
 	} else {
-		err = fmt.Errorf("%w for node %s: wait until it has been found again", ErrNoAddress, nodeID)
+		err = fmt.Errorf("%w for node %s: wait until it is rediscovered", ErrNoAddress, nodeID)
 	}
 	if err != nil && p.cfg.OnDialError != nil {
 		p.cfg.OnDialError(nodeID, err)
@@ -47,7 +47,7 @@ func (p *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k Kind
 	cancel()
 	if err != nil {
 		p.clearDialStatus(addr)
-		return nil, Hello{}, fmt.Errorf("peer %s is not reachable: %w", addr, err)
+		return nil, Hello{}, fmt.Errorf("peer %s is unreachable: %w", addr, err)
 	}
 	start := time.Now()
 	conn, h, err := p.handshake(ctx, rawConn, k, addr, target, "")

@@ -24,7 +24,7 @@ func TestClassifyHandshake_MapsErrorsToStatus(t *testing.T) {
 		"starting":      {&HelloError{Code: CodeNotServed}, 0, DialStatus{}, true},
 		"distrusted":    {distrust, 0, DialStatus{Rejection: distrust.Error()}, true},
 		"other group": {&HelloError{Address: "a:1", Code: CodeForeignCluster, Message: "correct --join"}, 0,
-			DialStatus{Rejection: "peer a:1 refused: correct --join (foreign_cluster)", OtherCluster: true}, true},
+			DialStatus{Rejection: "peer a:1 rejected the connection: correct --join (foreign_cluster)", OtherCluster: true}, true},
 	} {
 		got, known := classifyHandshake(c.err, c.took)
 		if known != c.known || known && got != c.want {

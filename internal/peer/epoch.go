@@ -26,7 +26,8 @@ func (e Epoch) IsOlder(o Epoch) bool {
 
 func clonedClusterMessage(h Hello) string {
 	return fmt.Sprintf(
-		"%s is in a copy of this group, which has a Raft leader of its own: stop the copy, or start its sidecars with another --cluster-name",
+		"%s belongs to a clone of this cluster that has its own Raft leader: stop the clone, "+
+			"or start its sidecars with a different --cluster-name",
 		h.label())
 }
 

@@ -11,12 +11,12 @@ var ErrClosed = errors.New("peer port is closed")
 
 // ErrStoreStalled is returned instead of sending AppendEntries while this node's own log write has been running for
 // longer than StoreStallTimeout.
-var ErrStoreStalled = errors.New("own log write is stalled: not claiming leadership any longer; check this node's disk")
+var ErrStoreStalled = errors.New("local log write is stalled; giving up leadership: check this node's disk")
 
 // ErrCommitStalled is returned instead of sending AppendEntries and vote requests while this node yields leadership
 // to other voters. See commitMonitor.
-var ErrCommitStalled = errors.New("the other voters answer, and no majority takes log entries from this node: leaving " +
-	"Raft leadership to another voter; check the network between them, above all its MTU")
+var ErrCommitStalled = errors.New("the other voters respond, but no quorum accepts log entries from this node: yielding " +
+	"Raft leadership to another voter; check the network between them, especially its MTU")
 
 // ErrNoAddress is returned by Mux.Dial if the registry has no address for the node. To find the node, probe the
 // addresses from discovery and then call Registry.SetEndpoint.
@@ -33,9 +33,9 @@ type HelloError struct {
 
 func (e *HelloError) Error() string {
 	if e.RejectedLocally {
-		return fmt.Sprintf("peer %s is refused: %s (%s)", e.Address, e.Message, e.Code)
+		return fmt.Sprintf("rejected peer %s: %s (%s)", e.Address, e.Message, e.Code)
 	}
-	return fmt.Sprintf("peer %s refused: %s (%s)", e.Address, e.Message, e.Code)
+	return fmt.Sprintf("peer %s rejected the connection: %s (%s)", e.Address, e.Message, e.Code)
 }
 
 // foreignClusterMessage returns the error message, including the remedy, for two nodes of different clusters. If a
@@ -46,12 +46,14 @@ func foreignClusterMessage(a, b Identity) string {
 		old, recovered := pair[0], pair[1]
 		if old.ClusterID != "" && slices.Contains(recovered.Ancestors, old.ClusterID) {
 			return fmt.Sprintf(
-				"cluster %q, to which %s belongs, was replaced by recovery as %q, of which %s is: move the data directory of the former away and start it again; it joins as a new member",
+				"cluster %q, to which %s belongs, was replaced by recovery as %q, to which %s belongs: "+
+					"move the data directory of the former away and restart it; it will join as a new member",
 				old.ClusterID, old.label(), recovered.ClusterID, recovered.label())
 		}
 	}
 	return fmt.Sprintf(
-		"%s is of cluster %q, %s of cluster %q: correct --join, or move away the data directory of the one in the wrong cluster",
+		"%s belongs to cluster %q, but %s belongs to cluster %q: correct --join, "+
+			"or move away the data directory of the node that is in the wrong cluster",
 		a.label(), a.ClusterID, b.label(), b.ClusterID)
 }
 

@@ -124,18 +124,19 @@ func validateHello(self Identity, h Hello) (Code, string) {
 	case h.Version < MinProtocol || h.MinVersion > ProtocolVersion:
 		return CodeVersion,
 			fmt.Sprintf(
-				"the caller (release %q) speaks peer protocols %d to %d, node %s (release %q) speaks %d to %d: upgrade the older one, one release at a time",
+				"the caller (release %q) supports peer protocols %d to %d, but node %s (release %q) supports %d to %d: "+
+					"upgrade the older node, one release at a time",
 				h.Meta.Release, h.MinVersion, h.Version, self.NodeID, self.Meta.Release, MinProtocol, ProtocolVersion)
 	case clusterNamesDiffer(self, h.Identity):
 		return CodeClusterName, clusterNameMessage(h.Identity, self)
 	case h.Kind == KindProbe:
 		return "", ""
 	case !slices.Contains([]Kind{KindRaft, KindForward, KindEvents, KindRelay, KindReverse}, h.Kind):
-		return CodeBadHello, fmt.Sprintf("unknown kind of connection %q: is the caller a newer release?", h.Kind)
+		return CodeBadHello, fmt.Sprintf("unknown connection kind %q: is the caller running a newer release?", h.Kind)
 	case h.NodeID == "":
-		return CodeBadHello, "the caller gave no node ID: is it a sidelock peer?"
+		return CodeBadHello, "the caller sent no node ID: is it a sidelock peer?"
 	case self.ClusterID == "":
-		return CodeNotBootstrapped, fmt.Sprintf("node %s belongs to no cluster yet: try again when it has joined", self.NodeID)
+		return CodeNotBootstrapped, fmt.Sprintf("node %s has not joined a cluster yet: retry after it has joined", self.NodeID)
 	case h.ClusterID != self.ClusterID:
 		return CodeForeignCluster, foreignClusterMessage(h.Identity, self)
 	case self.Epoch.HasLeader && h.Epoch.HasLeader && self.Epoch.Differs(h.Epoch):
@@ -145,7 +146,8 @@ func validateHello(self Identity, h Hello) (Code, string) {
 	case h.NodeID == self.NodeID:
 		return CodeSameIdentity,
 			fmt.Sprintf(
-				"the caller has the identity of this node, %s: do two processes use copies of one data directory? Stop one of them",
+				"the caller has the same ID as this node, %s: two processes may be using copies of one data directory; "+
+					"stop one of them",
 				self.NodeID)
 	}
 	return "", ""
@@ -159,12 +161,12 @@ func clusterNamesDiffer(a, b Identity) bool {
 
 func clusterNameMessage(a, b Identity) string {
 	return fmt.Sprintf(
-		"%s is of the cluster named %q, and %s of %q: correct --join, or give both the same --cluster-name",
+		"%s has cluster name %q, but %s has %q: correct --join, or give both the same --cluster-name",
 		a.label(), a.ClusterName, b.label(), b.ClusterName)
 }
 
 func wrongTargetMessage(target string, remote Identity) string {
-	return fmt.Sprintf("node %s was called, but %s is at this address now: wait until the other one has been found again",
+	return fmt.Sprintf("expected node %s, but %s now has this address: wait until the expected node is rediscovered",
 		target, remote.label())
 }
 
@@ -175,7 +177,7 @@ func writeFrame(w io.Writer, v any) error {
 		return err
 	}
 	if len(body) > MaxHelloBytes {
-		return fmt.Errorf("hello of %d bytes is over the limit of %d: shorten --name or --advertise", len(body), MaxHelloBytes)
+		return fmt.Errorf("hello of %d bytes exceeds the limit of %d: shorten --name or --advertise", len(body), MaxHelloBytes)
 	}
 	// Use a single write so that the frame travels in one packet.
 	_, err = w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...))
@@ -190,7 +192,7 @@ func readFrame(r io.Reader, v any) error {
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > MaxHelloBytes {
-		return &frameError{fmt.Sprintf("a hello of %d bytes is over the limit of %d: is the other side a sidelock peer port?",
+		return &frameError{fmt.Sprintf("hello of %d bytes exceeds the limit of %d: is the other side a sidelock peer port?",
 			size, MaxHelloBytes)}
 	}
 	body := make([]byte, size)

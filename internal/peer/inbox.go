@@ -12,8 +12,8 @@ import (
 )
 
 var (
-	errQueueFull  = errors.New("too many requests wait for raft: the node is overloaded or its disk hangs")
-	errSuperseded = errors.New("superseded by a later request of the same leader")
+	errQueueFull  = errors.New("too many pending raft requests: the node is overloaded or its disk is stalled")
+	errSuperseded = errors.New("superseded by a later request from the same leader")
 )
 
 // inbox is the receiving half of a Transport. It passes requests from peers to Raft and applies the necessary

@@ -58,14 +58,18 @@ func (reg *Registry) verifyIncarnation(h Hello) (Code, string) {
 	case cur.BootCount < prev.BootCount, cur.BootCount == prev.BootCount && isOtherProcess:
 		return CodeSuperseded,
 			fmt.Sprintf(
-				"node %s (%s) was started again since (that was boot %d, this is boot %d): its data directory was copied or rolled back to an earlier state, and could vote twice. Stop this one; if no other runs, move its data directory away and start again: it joins as a new member",
+				"node %s (%s) has been superseded by a later start (last seen at boot %d, this is boot %d): "+
+					"its data directory was copied or rolled back, so it could vote twice. Stop this process; "+
+					"if no other copy is running, move its data directory away and restart it to join as a new member",
 				h.NodeID, h.Name, prev.BootCount, cur.BootCount)
 	// Compare progress only across processes, because hellos from one process may arrive out of order.
 	case isOtherProcess && (r.rolledBack == cur.Instance || cur.Term < prev.Term || cur.LastIndex < prev.Committed):
 		r.rolledBack = cur.Instance
 		return CodeRolledBack,
 			fmt.Sprintf(
-				"the data directory of node %s (%s) is older than what this node has told before (term %d and index %d, then %d and %d): it was rolled back, and has forgotten votes or entries. Move it away and start again: it joins as a new member",
+				"the data directory of node %s (%s) is behind what that node reported earlier (now term %d and index %d, "+
+					"earlier %d and %d): it was rolled back and has lost votes or entries. "+
+					"Move it away and restart the node to join as a new member",
 				h.NodeID, h.Name, cur.Term, cur.LastIndex, prev.Term, prev.Committed)
 	}
 	r.recordProgress(cur)
@@ -74,7 +78,8 @@ func (reg *Registry) verifyIncarnation(h Hello) (Code, string) {
 
 func duplicateNodeMessage(h Hello) string {
 	return fmt.Sprintf(
-		"another running process uses the same data (node %s, %s): stop the copy and move its data directory away; started again, it joins as a new node",
+		"another running process uses the same data (node %s, %s): stop the copy and move its data directory away; "+
+			"when restarted, it will join as a new node",
 		h.NodeID, h.Name)
 }
 
@@ -154,11 +159,16 @@ func detectRollback(self Identity, h Hello) string {
 		return ""
 	case seen.Instance != cur.Instance && seen.BootCount >= cur.BootCount:
 		return fmt.Sprintf(
-			"node %s (%s) says that this node, %s, was started again since (that was boot %d, this is boot %d): the data directory was copied or rolled back to an earlier state, and could vote twice. If no other runs, move the data directory away and start again: this node then joins as a new member",
+			"node %s (%s) reports that this node, %s, has been superseded by a later start (last seen at boot %d, "+
+				"this is boot %d): the data directory was copied or rolled back, so this node could vote twice. "+
+				"If no other copy is running, move the data directory away and restart to join as a new member",
 			h.NodeID, h.Name, self.NodeID, seen.BootCount, cur.BootCount)
 	case seen.Term > cur.Term || seen.Committed > cur.LastIndex:
 		return fmt.Sprintf(
-			"node %s (%s) says that this node, %s, has been further than its disk is now (term %d and index %d, now %d and %d): the data directory was copied or rolled back to an earlier state, or the machine was reverted to a snapshot, and it has forgotten votes or entries. If no other runs, move it away and start again: this node then joins as a new member",
+			"node %s (%s) reports that this node, %s, was once ahead of its current state (earlier term %d and index %d, "+
+				"now %d and %d): the data directory was copied or rolled back, or the machine was reverted to a snapshot, "+
+				"so votes or entries were lost. If no other copy is running, "+
+				"move the data directory away and restart to join as a new member",
 			h.NodeID, h.Name, self.NodeID, seen.Term, seen.Committed, cur.Term, cur.LastIndex)
 	}
 	return ""

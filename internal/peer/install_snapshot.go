@@ -62,7 +62,7 @@ func (in *inbox) installSnapshot(rpc raft.RPC) {
 	response := in.callRaft(raft.RPC{Command: req, Reader: io.TeeReader(rpc.Reader, byteCounter{&in.snapshotBytes})})
 	got, ok := response.Response.(*raft.InstallSnapshotResponse)
 	if ok && got.Success && (logReachesSnapshot || view.LastIndex() > req.LastLogIndex) && in.cfg.OnStaleRaft != nil {
-		in.cfg.OnStaleRaft("it counts entries that the installed snapshot has removed")
+		in.cfg.OnStaleRaft("its last index refers to entries that the installed snapshot removed")
 	}
 	rpc.Respond(response.Response, response.Error)
 }

@@ -158,7 +158,7 @@ func (p *Mux) acceptLoop() {
 			timer.Stop()
 			return
 		case <-timer.C:
-			p.cfg.Log.Warn("peer port cannot accept a connection; trying again", "err", err)
+			p.cfg.Log.Warn("failed to accept peer connection; retrying", "err", err)
 		}
 	}
 }
@@ -222,7 +222,7 @@ func (p *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (Code, string) 
 			return CodeDuplicateNode, clonedClusterMessage(h)
 		}
 		p.cfg.OnRollback(reason)
-		return CodeNotServed, "the node called has forgotten something, and stops"
+		return CodeNotServed, "remote node detected a rollback of its data directory and is shutting down"
 	}
 	if code, message := p.checkIncarnation(h, ""); code != "" {
 		return code, message
@@ -251,7 +251,7 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 			writeFrame(conn, helloResponse{Code: CodeBadHello, Message: fe.msg})
 			Linger(conn)
 		}
-		p.cfg.Log.Debug("peer connection without a hello", "remote", c.RemoteAddr(), "err", err)
+		p.cfg.Log.Debug("failed to read hello from peer", "remote", c.RemoteAddr(), "err", err)
 		return nil, Hello{}, nil
 	}
 	self := p.cfg.Identity()
@@ -272,8 +272,8 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 		} else if p.isRepeatedRejection(h.NodeID, code) {
 			level = slog.LevelDebug
 		}
-		p.cfg.Log.Log(context.Background(), level, "peer connection refused", "remote", c.RemoteAddr(), "kind", h.Kind,
-			"node", h.NodeID, "code", code, "reason", message)
+		p.cfg.Log.Log(context.Background(), level, "peer connection rejected", "remote", c.RemoteAddr(), "kind", h.Kind,
+			"peer", h.NodeID, "code", code, "reason", message)
 		handler = nil
 	} else if h.Kind != KindProbe || h.Target == "" && p.acceptsProbeIdentity(self, h, "") {
 		p.recordEndpoint(self, h)
@@ -296,7 +296,7 @@ func (p *Mux) logHandshakeError(remote net.Addr, err error) {
 	if isDisconnect(err) || p.isRepeatedRejection(host, CodeCertificate) {
 		level = slog.LevelDebug
 	}
-	p.cfg.Log.Log(context.Background(), level, "peer connection not secured", "remote", remote, "err", err)
+	p.cfg.Log.Log(context.Background(), level, "failed to secure peer connection", "remote", remote, "err", err)
 }
 
 // isDisconnect reports whether err only means that the connection was closed.

@@ -80,7 +80,7 @@ func (t *TCP) resolve(ctx context.Context, addr string, r discover.Resolver) ([]
 	case <-useStale:
 		return l.previous, nil
 	case <-ctx.Done():
-		return nil, &net.DNSError{Err: "no answer yet", Name: addr, IsTimeout: true}
+		return nil, &net.DNSError{Err: "no response yet", Name: addr, IsTimeout: true}
 	}
 }
 

@@ -32,7 +32,7 @@ func (p *Mux) DialViaRelay(ctx context.Context, k Kind, nodeID, relay string) (n
 	}
 	if err := writeFrame(tunnel, relayRequest{nodeID}); err != nil {
 		tunnel.Close()
-		return nil, Hello{}, fmt.Errorf("ask the relay: %w", err)
+		return nil, Hello{}, fmt.Errorf("send relay request: %w", err)
 	}
 	conn, h, err := p.handshake(ctx, tunnel, k, address, nodeID, relayHello.Name)
 	if err != nil && p.cfg.OnDialError != nil {
@@ -42,7 +42,7 @@ func (p *Mux) DialViaRelay(ctx context.Context, k Kind, nodeID, relay string) (n
 }
 
 // errNotRelayed is returned when this node declines to relay to the requested node.
-var errNotRelayed = errors.New("this node is no relay to the node asked for")
+var errNotRelayed = errors.New("this node cannot relay to the requested node")
 
 // Relay serves a KindRelay connection. It connects the caller to the requested node if allow returns true for that
 // node's ID, and returns when either end closes the connection.

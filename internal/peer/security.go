@@ -50,8 +50,8 @@ func (Plain) Server(_ context.Context, c net.Conn) (net.Conn, error) {
 	first := make([]byte, 2)
 	n, _ := io.ReadFull(c, first) // any error recurs when the hello is read
 	if n == len(first) && first[0] == tlsHandshake && first[1] == tlsMajor {
-		RejectInPlaintext(c, "this node speaks plaintext with its peers, and the caller TLS: "+securityMismatchHint)
-		return nil, errors.New("the caller speaks TLS, and this node does not: " + securityMismatchHint)
+		RejectInPlaintext(c, "this node uses plaintext for peer connections, but the caller uses TLS: "+securityMismatchHint)
+		return nil, errors.New("the caller uses TLS, but this node does not: " + securityMismatchHint)
 	}
 	return &peekedConn{Conn: c, reader: io.MultiReader(bytes.NewReader(first[:n]), c)}, nil
 }
@@ -79,7 +79,8 @@ func (Plain) ClusterName() string { return "" }
 
 func (Plain) ExplainError(_ net.Conn, addr string, err error) error {
 	return fmt.Errorf(
-		"peer %s gave no answer to the hello (is it a sidelock peer port, does it speak TLS where this node does not, and is it not at its limit of connections?): %w", addr, err)
+		"peer %s did not respond to the hello (it may not be a sidelock peer port, may require TLS, "+
+			"which this node does not use, or may be at its connection limit): %w", addr, err)
 }
 
 func (Plain) Revalidate(net.Conn) error { return nil }
@@ -119,7 +120,7 @@ func (p *Mux) revalidateConns() {
 	}
 	p.mu.Unlock()
 	for _, c := range bad {
-		p.cfg.Log.Info("peer connection closed: it was made under a secret or certificate that is no longer accepted",
+		p.cfg.Log.Info("peer connection closed: its secret or certificate is no longer accepted",
 			"remote", c.RemoteAddr())
 		c.Close()
 	}

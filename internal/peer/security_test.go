@@ -34,7 +34,7 @@ func TestPlain_TLSCaller_IsRejectedInPlaintext(t *testing.T) {
 		}
 		c.Close()
 		b.Close()
-		for _, want := range []string{"level=WARN", "the caller speaks TLS, and this node does not", "--peer-secret-file"} {
+		for _, want := range []string{"level=WARN", "the caller uses TLS, but this node does not", "--peer-secret-file"} {
 			if !strings.Contains(log.String(), want) {
 				t.Errorf("no %q in the log:\n%s", want, log.String())
 			}

@@ -21,7 +21,7 @@ func TestRead_IrregularOrOversizedFile_IsRejected(t *testing.T) {
 	}
 	must(t, os.WriteFile(large, make([]byte, MaxFileSize+1), 0o600))
 	for file, want := range map[string]string{pipe: "not a regular file", dir: "not a regular file",
-		large: "over the limit"} {
+		large: "exceeds the size limit"} {
 		if _, err := Read(file); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), file) {
 			t.Errorf("%s: %v", file, err)
 		}

@@ -91,7 +91,7 @@ func Read(file string) ([]byte, error) {
 	if info, err := os.Stat(file); err != nil {
 		return nil, err
 	} else if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is not a regular file: it could not be read again when it changes", file)
+		return nil, fmt.Errorf("%s is not a regular file, so it could not be reloaded on change", file)
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -108,4 +108,4 @@ func Read(file string) ([]byte, error) {
 	return content, nil
 }
 
-var errTooLarge = errors.New("the file is over the limit")
+var errTooLarge = errors.New("file exceeds the size limit")

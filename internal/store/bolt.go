@@ -66,12 +66,12 @@ func (d *Dir) saveState(s raftState) (err error) {
 		return err
 	}
 	if len(raw) > maxStateBytes {
-		return fmt.Errorf("the state of Raft takes %d bytes, more than %d", len(raw), maxStateBytes)
+		return fmt.Errorf("the Raft state is %d bytes, which exceeds the limit of %d", len(raw), maxStateBytes)
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = &CorruptError{File: path, Reason: fmt.Sprintf("the file is damaged (%v)", r)}
+			err = &CorruptError{File: path, Reason: fmt.Sprintf("the file is corrupt (%v)", r)}
 		}
 	}()
 	const syncs = 2 // per bbolt transaction: the data pages, then the meta page
@@ -101,7 +101,7 @@ func (d *Dir) readState(path string) (s raftState, err error) {
 	}
 	raw, err := findState(content)
 	if err != nil {
-		return s, &CorruptError{File: path, Reason: fmt.Sprintf("the file is damaged or cut off (%v)", err), Err: err}
+		return s, &CorruptError{File: path, Reason: fmt.Sprintf("the file is corrupt or truncated (%v)", err), Err: err}
 	}
 	err = d.decode(path, raw, &s)
 	return s, err
@@ -166,7 +166,7 @@ func readLatestMeta(content []byte) (boltMeta, error) {
 func readMeta(content []byte, offset int) (m boltMeta, err error) {
 	size := binary.Size(m)
 	if len(content) < offset+pageHeaderBytes+size {
-		return m, errors.New("a meta page is cut off")
+		return m, errors.New("a meta page is truncated")
 	}
 	b := content[offset+pageHeaderBytes:][:size]
 	sum := fnv.New64a()
@@ -175,7 +175,7 @@ func readMeta(content []byte, offset int) (m boltMeta, err error) {
 	switch {
 	case err != nil:
 	case m.Magic != boltMagic || m.Version != boltVersion:
-		err = errors.New("a meta page is not one of bbolt 2")
+		err = errors.New("a meta page is not in bbolt format 2")
 	case m.Checksum != sum.Sum64() || m.PageSize == 0:
 		err = errors.New("a meta page has a wrong checksum")
 	}

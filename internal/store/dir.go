@@ -104,7 +104,7 @@ func makeDir(path string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("make data directory: %w", err)
+		return fmt.Errorf("create data directory: %w", err)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func makeDir(path string) error {
 func (d *Dir) checkExists() error {
 	err := d.loadMembership()
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s: %w; name the one that `serve` has", d.path, ErrNoDirectory)
+		return fmt.Errorf("%s: %w; specify the directory that `serve` uses", d.path, ErrNoDirectory)
 	}
 	return err
 }

@@ -133,7 +133,7 @@ func TestOpen_FileMissing_IsRejected(t *testing.T) {
 			}
 			var corrupt *CorruptError
 			if err := mustFailOpen(t, path); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), lost) ||
-				!strings.Contains(err.Error(), "Way out") {
+				!strings.Contains(err.Error(), "To fix") {
 				t.Fatal(err)
 			}
 		})
@@ -351,12 +351,12 @@ func TestRemedy_DirectoryWithData_DoesNotSuggestAnother(t *testing.T) {
 		err   error
 		want  string
 	}{
-		{true, full, "make room on the disk"},
-		{false, full, "make room on the disk"},
+		{true, full, "free up disk space"},
+		{false, full, "free up disk space"},
 		{false, readOnly, "mount the file system writable"},
-		{true, readOnly, "make the directory for the sidecar's user, or choose another with --data-dir"},
+		{true, readOnly, "create the directory for the sidecar's user, or choose another with --data-dir"},
 		{false, denied, "run this as the user that the sidecar runs as"},
-		{true, denied, "make the directory for the sidecar's user, or choose another with --data-dir"},
+		{true, denied, "create the directory for the sidecar's user, or choose another with --data-dir"},
 	} {
 		if got := Remedy(c.err, c.isNew); got != c.want {
 			t.Errorf("new: %v, %v: %q, want %q", c.isNew, c.err, got, c.want)

@@ -19,10 +19,10 @@ var ErrClosed = errors.New("data directory is closed")
 var ErrMembershipFixed = errors.New("membership is already decided and cannot be changed")
 
 // ErrNoDirectory is returned by OpenOffline if there is no data directory at the path.
-var ErrNoDirectory = errors.New("there is no data directory of a sidecar")
+var ErrNoDirectory = errors.New("not a sidecar data directory")
 
 // ErrNoMap means that a directory is on a file system that does not support mmap.
-var ErrNoMap = errors.New("its file system cannot map files into memory, as shared folders of virtual machines cannot")
+var ErrNoMap = errors.New("its file system does not support mmap, which is typical of shared folders in virtual machines")
 
 // CorruptError means that a file does not contain what was written to it. The node must stop, or it could apply a
 // wrong entry or replicate it to others.
@@ -39,9 +39,11 @@ func (e *CorruptError) Error() string {
 		where = fmt.Sprintf("%s, entry %d", e.File, e.Index)
 	}
 	return fmt.Sprintf(
-		"%s: %s; this node's data cannot be trusted. Way out: stop the node, move its whole data directory away and start it again: "+
-			"it comes back as a new member, and the others go on as long as they are a majority. If they are not, see `sidelock recover` on one whose data is sound "+
-			"(a group of one loses its locks and leases)", where, e.Reason)
+		"%s: %s; this node's data cannot be trusted. To fix: stop the node, "+
+			"move its whole data directory away and restart it. "+
+			"It will rejoin as a new member, and the other nodes keep running as long as they have a quorum. If they do not, "+
+			"see `sidelock recover` on a node whose data is intact "+
+			"(a single-node cluster loses its locks and leases)", where, e.Reason)
 }
 
 func (e *CorruptError) Unwrap() error { return e.Err }
@@ -55,7 +57,7 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("%s: %s; run %s, or move the whole data directory away to come back as a new member",
+	return fmt.Sprintf("%s: %s; run %s, or move the whole data directory away to rejoin as a new member",
 		e.File, e.Reason, withRelease("the release of sidelock that wrote it", e.Release))
 }
 
@@ -83,10 +85,10 @@ func (e *DiskError) Error() string {
 		return fmt.Sprintf("%s cannot be used: %v; %s", e.File, e.Err, remedy)
 	}
 	if e.Read {
-		return fmt.Sprintf("%s could not be read: %v; the node stops: %s, then start it again", e.File, e.Err, remedy)
+		return fmt.Sprintf("%s could not be read: %v; the node is stopping: %s, then restart it", e.File, e.Err, remedy)
 	}
 	return fmt.Sprintf(
-		"%s could not be written: %v; a write that failed is never tried again, so the node stops: %s, then start it again",
+		"%s could not be written: %v; a failed write is never retried, so the node is stopping: %s, then restart it",
 		e.File, e.Err, remedy)
 }
 
@@ -113,17 +115,17 @@ func Remedy(err error, isNew bool) string {
 	case errors.Is(err, ErrNoMap):
 		return "choose a directory on a local disk with --data-dir"
 	case isErrno(syscall.ENOSPC), isErrno(syscall.EDQUOT):
-		return "make room on the disk"
+		return "free up disk space"
 	case isErrno(syscall.EFBIG):
-		return "raise the limit on the size of files (ulimit -f)"
+		return "raise the file size limit (ulimit -f)"
 	case isNew && (unusable || isErrno(syscall.EROFS)): // a container image may be read-only
-		return "make the directory for the sidecar's user, or choose another with --data-dir"
+		return "create the directory for the sidecar's user, or choose another with --data-dir"
 	case isErrno(syscall.EROFS):
 		return "mount the file system writable"
 	case unusable:
 		return "run this as the user that the sidecar runs as"
 	}
-	return "look after the disk (space, health, permissions)"
+	return "check the disk (space, health, permissions)"
 }
 
 type StallError struct {
@@ -133,5 +135,6 @@ type StallError struct {
 
 func (e *StallError) Error() string {
 	return fmt.Sprintf(
-		"%s: %s has not come back for %s: the disk hangs; look after it (the kernel's log, the storage behind it), then start the node again", e.File, e.What, StallTimeout)
+		"%s: %s has not completed after %s: the disk is stalled; check the kernel log and the underlying storage, "+
+			"then restart the node", e.File, e.What, StallTimeout)
 }

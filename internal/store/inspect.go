@@ -35,7 +35,7 @@ func Inspect(path, release string) (in Inspection, err error) {
 		return in, nil
 	}
 	if err != nil {
-		return in, fmt.Errorf("look whether the data directory is in use: %w", err)
+		return in, fmt.Errorf("check whether the data directory is in use: %w", err)
 	}
 	defer f.Close()                                   // releases the lock
 	in.InUse, in.Holder, err = lockedByOther(f, true) // shared: concurrent inspections do not block each other

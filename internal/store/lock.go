@@ -23,7 +23,7 @@ func lockDir(dir string, offline bool) (*os.File, error) {
 	inUse, holder, err := lockedByOther(f, false)
 	switch {
 	case inUse && offline:
-		err = fmt.Errorf("%s: %w by another process (PID %d): stop the sidecar that runs on it", dir, ErrInUse, holder)
+		err = fmt.Errorf("%s: %w by another process (PID %d): stop the sidecar that is using it", dir, ErrInUse, holder)
 	case inUse:
 		err = fmt.Errorf("%s: %w: a sidecar already runs here (PID %d). If `sidelock status` is healthy, do nothing. "+
 			"A second sidecar needs another --data-dir", dir, ErrInUse, holder)
@@ -47,7 +47,7 @@ func lockedByOther(f *os.File, shared bool) (inUse bool, holder int, err error) 
 		holder, _ = strconv.Atoi(strings.TrimSpace(string(content))) // briefly empty while the holder writes it
 		return true, holder, nil
 	case err != nil:
-		return false, 0, fmt.Errorf("lock %s (does its file system know flock?): %w", f.Name(), err)
+		return false, 0, fmt.Errorf("lock %s (does its file system support flock?): %w", f.Name(), err)
 	}
 	return false, 0, nil
 }
@@ -64,7 +64,9 @@ func (d *Dir) CheckPresent() error {
 		return nil
 	}
 	return fmt.Errorf(
-		"the data directory %s was deleted or replaced, and what this node knows is lost when it ends. If there are two other healthy voters, the group lets this node end and return as a new member; a smaller group can lose all locks", d.path)
+		"the data directory %s was deleted or replaced, so this node's state will be lost when it exits. "+
+			"If there are two other healthy voters, the cluster lets this node exit and rejoin as a new member; "+
+			"a smaller cluster can lose all locks", d.path)
 }
 
 // writePID writes the PID of this process, for the error message of a second process.

@@ -76,7 +76,7 @@ func TestGetLog_EntryCorruptOnDisk_IsFatal(t *testing.T) {
 	err := log.GetLog(100, &got)
 	var corrupt *CorruptError
 	if !errors.As(err, &corrupt) || corrupt.Index != 100 || !strings.Contains(err.Error(), ".wal") ||
-		!strings.Contains(err.Error(), "Way out") {
+		!strings.Contains(err.Error(), "To fix") {
 		t.Fatalf("%v, entry %+v", err, got)
 	}
 	if got.Data != nil {
@@ -96,7 +96,7 @@ func TestOpen_LogCorrupt_NamesFileAndEntry(t *testing.T) {
 	flipBitIn(t, logFiles(t, path)[0], string(testEntry(20).Data))
 	var corrupt *CorruptError
 	if err := mustFailOpen(t, path); !errors.As(err, &corrupt) || corrupt.Index != 20 ||
-		!strings.Contains(err.Error(), "Way out") {
+		!strings.Contains(err.Error(), "To fix") {
 		t.Fatal(err)
 	}
 }

@@ -169,11 +169,11 @@ func (d *Dir) checkUnused(missing string) error {
 	for _, name := range []string{raftFile, logDirName, snapshotsDir} {
 		found, err := exists(filepath.Join(d.path, name))
 		if err != nil {
-			return fmt.Errorf("look into data directory: %w", err)
+			return fmt.Errorf("inspect data directory: %w", err)
 		}
 		if found {
 			return &CorruptError{File: missing, Reason: fmt.Sprintf(
-				"is missing, but %s is there: a part of the directory was lost", name)}
+				"is missing, but %s exists: part of the directory was lost", name)}
 		}
 	}
 	return nil
@@ -230,7 +230,7 @@ func (d *Dir) Peers() map[string]peer.PersistedPeer {
 		return peers
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		d.options.Logger.Warn("last known addresses of peers cannot be read; going on without", "err", err)
+		d.options.Logger.Warn("failed to read last known peer addresses; continuing without them", "err", err)
 	}
 	return nil
 }

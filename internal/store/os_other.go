@@ -10,7 +10,8 @@ import (
 
 var (
 	errLocked = errors.New("another process has the lock")
-	errNoUnix = errors.New("no sidecar runs on this system: run it on Linux, and use this program to talk to it")
+	errNoUnix = errors.New("the sidecar is not supported on this operating system: run it on Linux, " +
+		"and use this program as its client")
 )
 
 func tryLock(*os.File, bool) error { return errNoUnix }

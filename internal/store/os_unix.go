@@ -27,7 +27,7 @@ func tryLock(f *os.File, shared bool) error {
 func Space(dir string) (free, size int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, 0, fmt.Errorf("look how much of the disk is free: %w", err)
+		return 0, 0, fmt.Errorf("get free disk space: %w", err)
 	}
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
 }

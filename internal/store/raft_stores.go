@@ -54,7 +54,7 @@ func (d *Dir) openRaft() error {
 // createLog creates the log in a directory that has not joined a cluster and has no raft.db yet.
 func (d *Dir) createLog(path string, snapshot uint64) error {
 	if d.membership.Joined() || snapshot > 0 { // without raft.db it could vote twice under its old ID
-		return &CorruptError{File: path, Reason: "is missing, but this node is a member of a group"}
+		return &CorruptError{File: path, Reason: "is missing, but this node is a member of a cluster"}
 	}
 	log, err := d.openLog()
 	if err == nil { // a crash may have interrupted the first Open
@@ -67,7 +67,7 @@ func (d *Dir) createLog(path string, snapshot uint64) error {
 		return err
 	}
 	if d.offline {
-		return fmt.Errorf("%s is missing: this directory has been in no group yet", path)
+		return fmt.Errorf("%s is missing: this directory has never been part of a cluster", path)
 	}
 	dir := d.logDir()
 	return d.fail.do(dir.path, opWriteLog, func() error {
@@ -99,7 +99,7 @@ func (d *Dir) openLog() (*wal.Log, error) {
 	case err == nil:
 		return log, nil
 	case errors.Is(err, wal.ErrNoLog), errors.Is(err, fs.ErrNotExist):
-		return nil, &CorruptError{File: dir.path, Reason: "is missing or empty, but " + raftFile + " is there", Err: err}
+		return nil, &CorruptError{File: dir.path, Reason: "is missing or empty, but " + raftFile + " exists", Err: err}
 	}
 	return nil, fileError(dir.path, true, err)
 }
@@ -107,7 +107,8 @@ func (d *Dir) openLog() (*wal.Log, error) {
 // checkBootCounts returns an error if the log or raft.db is an older copy. Both store the boot count, and the two
 // legitimately differ only after a crash in incrementBootCount.
 func (d *Dir) checkBootCounts(state raftState) error {
-	const older = "is an older copy: the directory was opened %d times, and this file knows of %d; it can have forgotten a vote or an entry"
+	const older = "is an older copy: the directory was opened %d times, but this file records %d; " +
+		"it may have lost a vote or an entry"
 	logBoots := d.wal.BootCount()
 	switch {
 	case logBoots > state.BootCount:
@@ -128,7 +129,7 @@ func (d *Dir) checkLogMatchesMembership(m Membership) error {
 		return err
 	case last > 0 && m.Promise == nil && !m.Joined():
 		return &CorruptError{File: filepath.Join(d.path, membershipFile),
-			Reason: "is an older copy: it knows of no group, but the log has entries"}
+			Reason: "is an older copy: it records no cluster, but the log has entries"}
 	case last == 0 && (m.LogInitialized || m.Joined() && m.isBootstrapVoter(d.nodeID)):
 		return &CorruptError{File: d.log.path, Reason: "is empty, but this node has been a member of cluster " + m.ClusterID}
 	}

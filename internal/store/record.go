@@ -75,24 +75,25 @@ func (d *Dir) readRecord(path string, v any) error {
 func (d *Dir) decode(path string, raw []byte, v any) error {
 	var rec envelope
 	if err := json.Unmarshal(raw, &rec); err != nil {
-		return &CorruptError{File: path, Reason: fmt.Sprintf("is damaged or cut off: %v", err), Err: err}
+		return &CorruptError{File: path, Reason: fmt.Sprintf("is corrupt or truncated: %v", err), Err: err}
 	}
 	sum, node := checksum(raw), d.nodeID
 	switch {
 	case rec.Format > recordFormat:
-		return &FormatError{File: path, Reason: fmt.Sprintf("has format %d, %s knows %d", rec.Format,
+		return &FormatError{File: path, Reason: fmt.Sprintf("has format %d, but %s supports %d", rec.Format,
 			withRelease("this release", d.options.Release), recordFormat), Release: rec.Release}
 	case rec.File != filepath.Base(path):
 		return &FormatError{File: path, Reason: fmt.Sprintf("has the content of %q", rec.File)}
 	case node != "" && rec.Node != node:
 		return &CorruptError{File: path, Reason: fmt.Sprintf(
-			"is of node %q, and %s of node %s: one of them was brought here from another directory", rec.Node, membershipFile,
+			"belongs to node %q, but %s belongs to node %s: one of them was copied from another directory",
+			rec.Node, membershipFile,
 			node)}
 	case sum != rec.Checksum:
 		return &CorruptError{File: path, Reason: fmt.Sprintf("checksum is %s, expected %s", sum, rec.Checksum)}
 	}
 	if err := json.Unmarshal(rec.Body, v); err != nil {
-		return &FormatError{File: path, Reason: fmt.Sprintf("not understood: %v", err), Release: rec.Release, Err: err}
+		return &FormatError{File: path, Reason: fmt.Sprintf("cannot be decoded: %v", err), Release: rec.Release, Err: err}
 	}
 	if node == "" {
 		d.nodeID = rec.Node

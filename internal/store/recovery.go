@@ -22,7 +22,8 @@ type UnfinishedRecoveryError struct {
 
 func (e *UnfinishedRecoveryError) Error() string {
 	return fmt.Sprintf(
-		"%s: a recovery of this directory, as cluster %s, was begun and not finished: run `sidelock recover --data-dir %s` again", e.Dir, e.Recovery.ClusterID, e.Dir)
+		"%s: the recovery of this directory as cluster %s was interrupted: run `sidelock recover --data-dir %s` again",
+		e.Dir, e.Recovery.ClusterID, e.Dir)
 }
 
 // Recover turns the directory into a single-node cluster with a new cluster ID and additional log entries. The
@@ -48,7 +49,7 @@ func (d *Dir) Recover(clusterID string, entries func(term, index uint64) []*raft
 	defer d.mu.Unlock()
 	switch {
 	case !d.offline:
-		return "", errors.New("recover: the directory was not opened for it")
+		return "", errors.New("recover: the directory was not opened for recovery")
 	case !d.membership.Joined():
 		return "", fmt.Errorf("recover: %s belongs to no cluster yet", d.path)
 	}

@@ -31,7 +31,7 @@ var _ raft.SnapshotSink = (*snapshotSink)(nil)
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
 	_ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
-		return nil, fmt.Errorf("snapshot version %d: only %d is kept", version, raft.SnapshotVersionMax)
+		return nil, fmt.Errorf("snapshot version %d: only %d is supported", version, raft.SnapshotVersionMax)
 	}
 	id := s.newSnapshotID(term, index)
 	k := &snapshotSink{store: s, dir: filepath.Join(s.path, id+unfinishedExt), sum: crc32.New(castagnoli)}

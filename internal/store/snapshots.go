@@ -86,7 +86,7 @@ func (d *Dir) snapshots() *snapshotStore {
 func (s *snapshotStore) ids() ([]string, error) {
 	entries, err := os.ReadDir(s.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("look for snapshots: %w", err)
+		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	var ids []string
 	for _, e := range entries {
@@ -112,9 +112,9 @@ func (s *snapshotStore) meta(id string) (m snapshotMeta, err error) {
 	err = s.readRecord(path, &m)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		err = &CorruptError{File: path, Reason: "is missing: a part of the newest snapshot was lost", Err: err}
+		err = &CorruptError{File: path, Reason: "is missing: part of the newest snapshot was lost", Err: err}
 	case err == nil && m.ID != id:
-		err = &CorruptError{File: path, Reason: fmt.Sprintf("is of snapshot %s", m.ID)}
+		err = &CorruptError{File: path, Reason: fmt.Sprintf("belongs to snapshot %s", m.ID)}
 	}
 	return m, err
 }
@@ -157,7 +157,7 @@ func (s *snapshotStore) open(id string) (m snapshotMeta, f *os.File, err error) 
 	path := filepath.Join(s.path, id, stateFile)
 	f, err = os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return m, nil, &CorruptError{File: path, Reason: "is missing: a part of the newest snapshot was lost", Err: err}
+		return m, nil, &CorruptError{File: path, Reason: "is missing: part of the newest snapshot was lost", Err: err}
 	}
 	if err != nil {
 		return m, nil, &DiskError{File: path, Read: true, Err: err}
@@ -171,7 +171,8 @@ func (s *snapshotStore) open(id string) (m snapshotMeta, f *os.File, err error) 
 	case err != nil:
 		err = &CorruptError{File: path, Reason: fmt.Sprintf("cannot be read: %v", err), Err: err}
 	case size != m.Size || sum.Sum32() != m.Checksum:
-		err = &CorruptError{File: path, Reason: fmt.Sprintf("the checksum of %d bytes is %08x, stored was %08x of %d", size,
+		err = &CorruptError{File: path, Reason: fmt.Sprintf("the checksum of %d bytes is %08x, expected %08x for %d bytes",
+			size,
 			sum.Sum32(), m.Checksum, m.Size)}
 	default:
 		return m, f, nil
@@ -200,6 +201,6 @@ func (s *snapshotStore) removeUnfinished() error {
 }
 
 func (s *snapshotStore) remove(name string) error {
-	s.options.Logger.Debug("removing a snapshot that is not needed", "name", name)
+	s.options.Logger.Debug("removing obsolete snapshot", "name", name)
 	return os.RemoveAll(filepath.Join(s.path, name))
 }

@@ -83,7 +83,7 @@ func (s *StableStore) SetUint64(key []byte, val uint64) error {
 	case string(key) != keyCurrentTerm:
 		return fmt.Errorf("%s: unknown key %q", s.file, key)
 	case val < cur:
-		return s.fail.report(fmt.Errorf("%s: term would go back from %d to %d; stopped before a term is used twice", s.file,
+		return s.fail.report(fmt.Errorf("%s: term would go back from %d to %d; stopping to avoid reusing a term", s.file,
 			cur, val))
 	}
 	return s.fail.check()
@@ -172,10 +172,10 @@ func (s *StableStore) update(change func(next *raftState)) error {
 	case next == cur:
 		return s.fail.check()
 	case next.VoteTerm < cur.VoteTerm:
-		return s.fail.report(fmt.Errorf("%s: vote would go back from term %d to %d; stopped before a vote is given twice",
+		return s.fail.report(fmt.Errorf("%s: vote would go back from term %d to %d; stopping to avoid voting twice",
 			s.file, cur.VoteTerm, next.VoteTerm))
 	case next.VoteTerm == cur.VoteTerm && next.Candidate != cur.Candidate:
-		return s.fail.report(fmt.Errorf("%s: second vote in term %d: given to %q, asked for %q", s.file, cur.VoteTerm,
+		return s.fail.report(fmt.Errorf("%s: second vote in term %d: granted to %q, requested for %q", s.file, cur.VoteTerm,
 			cur.Candidate, next.Candidate))
 	}
 	err := s.fail.do(s.file, opWriteState, func() error { return s.save(next) })

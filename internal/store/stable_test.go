@@ -238,7 +238,7 @@ func TestOpen_RaftDBTruncated_IsRejected(t *testing.T) {
 		mustWriteFile(t, file, content[:n])
 		var corrupt *CorruptError
 		if err := mustFailOpen(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), raftFile) ||
-			!strings.Contains(err.Error(), "Way out") {
+			!strings.Contains(err.Error(), "To fix") {
 			t.Fatalf("%d of %d bytes: %v", n, len(content), err)
 		}
 	}

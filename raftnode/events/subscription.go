@@ -11,7 +11,7 @@ import (
 
 var (
 	// ErrTooSlow is returned when the subscriber has fallen so far behind that its next event has been evicted.
-	ErrTooSlow = errors.New("the subscriber is too slow: events that it has not read are no longer remembered")
+	ErrTooSlow = errors.New("subscriber is too slow: unread events have been discarded")
 	// ErrReplicaStopped is returned when this node's replica has stopped because the node is closing, restarting Raft
 	// or becoming a proxy.
 	ErrReplicaStopped = errors.New("this node's replica has stopped; resume after the last event")

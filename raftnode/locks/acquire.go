@@ -44,7 +44,7 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 
 // ErrRetryableCancel is the cancellation cause for a caller that may only have lost its connection and may retry with
 // the same lease. The caller's claim stays queued until the lease expires, as it would if this sidecar had crashed.
-var ErrRetryableCancel = fmt.Errorf("the connection was cut: %w", context.Canceled)
+var ErrRetryableCancel = fmt.Errorf("connection was interrupted: %w", context.Canceled)
 
 // WithRetryableCancel returns a context that is canceled with cause ErrRetryableCancel when ctx is done. The caller
 // must eventually cancel ctx.
@@ -71,7 +71,7 @@ func callerDisconnected(ctx context.Context) bool {
 // errDisconnected returns the error for a caller whose request is being withdrawn. A caller that has only half-closed
 // its connection can still read it.
 func errDisconnected(ctx context.Context) error {
-	return &replica.Error{Code: replica.OutcomeUnknown, Detail: "the caller hung up", Err: ctx.Err()}
+	return &replica.Error{Code: replica.OutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
 }
 
 // acquisition tracks a single request to acquire a lock.
@@ -146,7 +146,7 @@ func (a *acquisition) leaveQueue(ctx context.Context, reason wakeReason) (TimedR
 	case err != nil:
 	case out.isQueued(): // a later request from the caller owns the claim
 		err = &replica.Error{Code: replica.OutcomeUnknown,
-			Detail: "another request with this lease waits or holds; repeat this one with the same lease"}
+			Detail: "another request with this lease is queued or holds the lock; retry with the same lease ID"}
 	case out.Code == lease.WaitTimeout && reason == wakeShutdown:
 		return TimedResult{}, replica.NewDrainingError(nil)
 	case out.Code == lease.WaitTimeout && a.noWait:
@@ -168,7 +168,7 @@ func (a *acquisition) unknownIfQueued(err error) error {
 		return err
 	}
 	return asOutcomeUnknown(err,
-		"the request stood in line, and what became of it could not be learnt; repeat it with the same lease")
+		"request was queued but its outcome is unknown; retry with the same lease ID")
 }
 
 // asOutcomeUnknown converts an error that implies the request had no effect into OutcomeUnknown. It is used when an
@@ -247,7 +247,7 @@ func (s *Service) startWithdrawal(sub submission, ttl time.Duration) {
 	s.start(s.ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
 		sub.first = first
 		if _, _, err := s.submit(ctx, sub); err != nil {
-			s.cfg.Log.Warn("withdrawing an abandoned acquire failed; its lease will expire", "name", sub.command.Name,
+			s.cfg.Log.Warn("failed to withdraw abandoned acquire; its lease will expire", "name", sub.command.Name,
 				"err", err)
 		}
 	})

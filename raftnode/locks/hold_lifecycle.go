@@ -154,7 +154,7 @@ func (h *hold) Close(opts CloseOptions) {
 	ctx, cancel := context.WithTimeout(s.ctx, detachTimeout)
 	defer cancel()
 	if _, _, err := s.submit(ctx, submission{command: a.withdrawalCommand(lease.OpDetach)}); err != nil {
-		s.cfg.Log.Debug("could not detach from a hold that lives on", "name", a.key.Name, "err", err)
+		s.cfg.Log.Debug("failed to detach from active hold", "name", a.key.Name, "err", err)
 	}
 }
 

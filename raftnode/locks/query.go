@@ -131,7 +131,7 @@ func (s *Service) RenewUntilChange(ctx context.Context, c lease.Command, wait ti
 			if out.ValidFor = s.validFor(out.safeDeadline); err != nil && out.ValidFor > 0 {
 				return out, nil // the earlier result is still valid
 			}
-			return next, asOutcomeUnknown(err, "the lease was renewed, and what became of it since could not be learnt; repeat the call")
+			return next, asOutcomeUnknown(err, "lease was renewed but its current state is unknown; retry the request")
 		}
 		out = next
 	}

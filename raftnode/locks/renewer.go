@@ -162,11 +162,10 @@ func (r *renewer) renew(ctx context.Context, batch []*trackedLease) {
 	}
 	out, _, err := r.service.submit(ctx, submission{command: c, retryOverload: true})
 	if err == nil && len(out.Renewals) != len(batch) {
-		err = errors.New("an answer that does not fit the question")
+		err = errors.New("response does not match the request")
 	}
 	if err != nil {
-		r.service.cfg.Log.Warn("could not renew leases that this sidecar keeps; trying again", "leases", len(batch), "err",
-			err)
+		r.service.cfg.Log.Warn("failed to renew leases; retrying", "leases", len(batch), "err", err)
 	}
 	r.reschedule(batch, err == nil)
 	for i, l := range batch {

@@ -48,7 +48,7 @@ func (s *Service) Resume(ctx context.Context, acquires []lease.Command, changed 
 // resumeResult extracts the result for the i'th lease from the result of a resume command.
 func (s *Service) resumeResult(c *lease.Command, batch *TimedResult, i int) (TimedResult, error) {
 	if len(batch.Renewals) <= i {
-		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "an answer that does not fit the question"}
+		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "response does not match the request"}
 	}
 	k := &batch.Renewals[i]
 	out := s.newTimedResult(lease.Result{Code: k.Code, Index: batch.Index, State: k.State, Lease: c.Lease,
@@ -58,7 +58,7 @@ func (s *Service) resumeResult(c *lease.Command, batch *TimedResult, i int) (Tim
 	case out.Code == lease.LeaseMismatch:
 		out.Code = lease.NotHolder
 	case out.arrivedLate():
-		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "the answer came when the lease could have expired"}
+		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: errLateResponse.Error()}
 	}
 	return out, nil
 }

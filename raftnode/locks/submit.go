@@ -83,9 +83,9 @@ func (s *Service) submit(ctx context.Context, sub submission) (TimedResult, comm
 				continue
 			}
 			// The command may have been applied while the session was alive.
-			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the session ended"))
+			return TimedResult{}, id, r.outcomeUnknownError(errors.New("session expired"))
 		case res.Code == lease.StaleCommand:
-			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the answer has been forgotten"))
+			return TimedResult{}, id, r.outcomeUnknownError(errors.New("result is no longer cached"))
 		}
 		out := s.newTimedResult(res, sent)
 		if out.arrivedLate() { // resending renews the lease and returns its new remaining time
@@ -99,7 +99,7 @@ func (s *Service) submit(ctx context.Context, sub submission) (TimedResult, comm
 }
 
 // errLateResponse is the reason for retrying a command whose response arrived too late to be relied on.
-var errLateResponse = errors.New("the answer came when the lease could have expired")
+var errLateResponse = errors.New("lease may have expired before the response arrived")
 
 // retrier holds the retry state of one command or query.
 type retrier struct {
@@ -177,10 +177,10 @@ func (r *retrier) callerError(err error) error {
 		return replica.NewDrainingError(err)
 	case errors.Is(err, replica.ErrQueueFull):
 		return &replica.Error{Code: replica.Overloaded,
-			Detail: "too many requests wait to be written to the log; try again shortly", Err: err}
+			Detail: "too many requests are waiting to be written to the Raft log; retry shortly", Err: err}
 	case errors.Is(r.lastErr, replica.ErrNoQuorum):
 		return &replica.Error{Code: replica.NoQuorum,
-			Detail: "the Raft leader cannot reach a majority of voters; see GET /v1/cluster", Err: r.lastErr}
+			Detail: "the Raft leader cannot reach a quorum of voters; see GET /v1/cluster", Err: r.lastErr}
 	}
 	return &replica.Error{Code: replica.NoLeader, Detail: "no Raft leader could be reached in time; see GET /v1/cluster",
 		Err: errors.Join(err, r.lastErr)}
@@ -188,7 +188,7 @@ func (r *retrier) callerError(err error) error {
 
 func (r *retrier) outcomeUnknownError(err error) error {
 	return &replica.Error{Code: replica.OutcomeUnknown,
-		Detail: "the command may or may not have been applied; repeat it with the same lease",
+		Detail: "the command may or may not have been applied; retry with the same lease ID",
 		Err:    errors.Join(err, r.lastErr)}
 }
 
@@ -206,7 +206,7 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 	if err != nil {
 		var replicaErr *replica.Error
 		if errors.As(err, &replicaErr) && replicaErr.Code == replica.OutcomeUnknown {
-			return "", 0, &replica.Error{Code: replica.NoLeader, Detail: "no Raft leader answered in time; see GET /v1/cluster",
+			return "", 0, &replica.Error{Code: replica.NoLeader, Detail: "no Raft leader responded in time; see GET /v1/cluster",
 				Err: err}
 		}
 		return "", 0, err
@@ -215,7 +215,7 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 		return s.openSession(ctx)
 	}
 	if res.Code != lease.OK || res.Session == 0 {
-		return "", 0, &replica.Error{Code: replica.NotReady, Detail: "the Raft leader refused a session",
+		return "", 0, &replica.Error{Code: replica.NotReady, Detail: "the Raft leader rejected the request to open a session",
 			Err: fmt.Errorf("code %s", res.Code)}
 	}
 	return cluster, res.Session, nil

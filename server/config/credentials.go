@@ -23,7 +23,8 @@ func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Manage
 		if err == nil && cfg.ClusterName != "" && cfg.ClusterName != t.ClusterName() {
 			t.Close()
 			return nil, fmt.Errorf(
-				"--cluster-name is %q, but the certificate in %s (--peer-tls-cert) is of cluster %q: omit --cluster-name, or issue a certificate for the right cluster",
+				"--cluster-name is %q, but the certificate in %s (--peer-tls-cert) is for cluster %q; "+
+					"omit --cluster-name, or issue a certificate for the right cluster",
 				cfg.ClusterName, cfg.PeerTLSCert, t.ClusterName())
 		}
 		return t, err
@@ -102,20 +103,19 @@ func watchFiles(ctx context.Context, log *slog.Logger, load func() error, remind
 	_, err := reload.Watch(ctx, 0, files, func() error {
 		err := load()
 		if err == nil && !first {
-			log.Info("a file of the API was read again and is in force", "file", files[0])
+			log.Info("reloaded API credentials", "file", files[0])
 		}
 		first = false
 		return err
 	}, func(loadErr error) {
 		if loadErr != nil {
-			log.Error(
-				"a file of the API cannot be used: what was in it before stays in force, and this node could not start again",
-				"file", files[0], "err", loadErr)
+			log.Error("failed to reload API credentials", "file", files[0], "err", loadErr,
+				"hint", "the previous content remains in effect; fix the file, or this node will fail to restart")
 		}
 		remind()
 	})
 	for _, file := range mtls.WorldReadable(files[len(files)-1]) { // the last file holds the secret
-		log.Warn("every user may read this file: run chmod 600", "file", file)
+		log.Warn("file is world-readable", "file", file, "hint", "run chmod 600")
 	}
 	return err
 }

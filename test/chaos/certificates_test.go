@@ -24,14 +24,14 @@ func TestStatus_PeerCertificatesExpired_ReportsUnhealthy(t *testing.T) {
 	}
 	g.AwaitReady()
 	status := func() chaos.Ran { return g.Nodes[0].Run("status", "--server", g.Nodes[0].API) }
-	soon := "note: n1: the certificate in " + f.dir + "/own.crt ends on"
+	soon := "note: n1: the certificate in " + f.dir + "/own.crt expires on"
 	if ran := status(); ran.Code != 0 || !strings.Contains(ran.Stdout, soon) {
 		t.Errorf("before the end: %+v", ran)
 	}
 	chaos.Until(t, 40*time.Second, "all three certificates to be reported", func() error {
 		ran := status()
 		named := func(n *chaos.Node) bool {
-			return strings.Contains(ran.Stdout, n.Name+": the certificate in "+f.dir+"/own.crt ended on")
+			return strings.Contains(ran.Stdout, n.Name+": the certificate in "+f.dir+"/own.crt expired on")
 		}
 		if ran.Code != 3 || slices.ContainsFunc(g.Nodes, func(n *chaos.Node) bool { return !named(n) }) {
 			return fmt.Errorf("exit code %d: %s", ran.Code, ran.Stdout)

@@ -178,7 +178,7 @@ func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 			}
 		}
 		printed, code := chaos.Program(t, args(dir)...)
-		if code != 0 && !strings.Contains(printed, "has lost nobody") {
+		if code != 0 && !strings.Contains(printed, "does not need recovery") {
 			t.Errorf("taken up, it ends with %d:\n%s", code, printed)
 		}
 		wantRecovered(t, before, readDiskState(t, dir), token)

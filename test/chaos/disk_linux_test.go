@@ -39,7 +39,7 @@ func wantFailStop(t *testing.T, n *chaos.Node, within time.Duration, words ...st
 		t.Errorf("%s ended with exit code %d", n.Name, code)
 	}
 	log := n.Log()
-	for _, w := range append(words, "this node must stop", n.Dir) {
+	for _, w := range append(words, "shutting down after fatal error", n.Dir) {
 		if !strings.Contains(log, w) {
 			t.Errorf("%s does not say %q", n.Name, w)
 		}
@@ -61,8 +61,8 @@ func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 	}{
 		"the leader's sync fails":       {"inject=fdatasync:error=EIO", true, "input/output error"},
 		"a follower's sync fails":       {"inject=fdatasync:error=EIO", false, "input/output error"},
-		"the leader's disk is full":     {"inject=pwrite64:error=ENOSPC", true, "make room on the disk"},
-		"a follower's quota is used up": {"inject=pwrite64:error=EDQUOT", false, "make room on the disk"},
+		"the leader's disk is full":     {"inject=pwrite64:error=ENOSPC", true, "free up disk space"},
+		"a follower's quota is used up": {"inject=pwrite64:error=EDQUOT", false, "free up disk space"},
 	}
 	for what, f := range faults {
 		t.Run(what, func(t *testing.T) {
@@ -80,7 +80,7 @@ func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 			other := g.Others(victim)[1]
 			g.Leader()
 			if !f.leader { // a failed Raft leader may not know which node to notify
-				wantStatus(t, other, 3, victim.Name+" had to stop: ", f.words)
+				wantStatus(t, other, 3, victim.Name+" stopped with a fatal error: ", f.words)
 			}
 			other.Put("/v1/locks/kept", "lease", held.Lease).Want(t, 200)
 			stop()
@@ -100,7 +100,7 @@ func TestDisk_FileSizeLimit_NodeExits(t *testing.T) {
 	held := n.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
 	n.LimitFiles(256 << 10)
 	stop := keepWriting(n)
-	wantFailStop(t, n, 60*time.Second, "file too large", "raise the limit on the size of files")
+	wantFailStop(t, n, 60*time.Second, "file too large", "raise the file size limit")
 	stop()
 	n.Start()
 	n.AwaitReady()
@@ -132,5 +132,5 @@ func TestDisk_SyncHangs_NodeExits(t *testing.T) {
 		return nil
 	})
 	stopInjection()
-	wantFailStop(t, leader, 10*time.Second, "has not come back for 30s", "the disk hangs")
+	wantFailStop(t, leader, 10*time.Second, "has not completed after 30s", "the disk is stalled")
 }

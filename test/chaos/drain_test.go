@@ -45,7 +45,7 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 	if code := leader.Wait(); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
 	}
-	if log := leader.Log(); strings.Contains(log, "could not hand Raft leadership over") {
+	if log := leader.Log(); strings.Contains(log, "failed to transfer Raft leadership") {
 		t.Error("leadership was not handed over")
 	}
 	next := g.Leader()
@@ -74,7 +74,7 @@ func TestDrain_BeforeBootstrap_ExitsImmediately(t *testing.T) {
 		t.Errorf("exit code %d, want 0", code)
 	}
 	if log := n.Log(); strings.Contains(log, "waiting for clients") || strings.Contains(log, "clients still hold") ||
-		strings.Contains(log, "could not leave") {
+		strings.Contains(log, "failed to leave") {
 		t.Error("it waits for clients of a group that there is not, or leaves it")
 	}
 }

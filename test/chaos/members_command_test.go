@@ -30,7 +30,7 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 		t.Helper()
 		return stays.Run("remove", who, "--data-dir", stays.Dir)
 	}
-	want(remove("nobody"), 1, "0 members called nobody")
+	want(remove("nobody"), 1, "0 members named nobody")
 	lost.Kill()
 	chaos.Until(t, 10*time.Second, lost.Name+" to be missed", func() error {
 		if r := leader.Roles(); len(r.Ill) != 1 {
@@ -39,9 +39,9 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 		return nil
 	})
 	want(remove(leader.Name), 1, "no_majority_left", "nothing was done")
-	want(remove(lost.Name), 0, lost.Name+" (", "is out of the group")
+	want(remove(lost.Name), 0, lost.Name+" (", "was removed from the cluster")
 	want(remove(lost.Name), 1, "nothing was done") // the node may learn of the removal slightly later
-	want(remove(leader.Name), 0, "While its sidecar runs, it is an agent")
+	want(remove(leader.Name), 0, "If still running, it is now an agent")
 	want(remove(stays.Name), 1, "last_voter")
 	chaos.Until(t, 20*time.Second, stays.Name+" to lead alone", func() error {
 		if r := stays.Roles(); fmt.Sprint(r.Voters) != fmt.Sprint([]string{stays.Name}) || len(r.Agents) != 1 {

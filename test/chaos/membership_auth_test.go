@@ -72,15 +72,15 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 		strangers []untrustedNode
 	}{
 		"secret": {secret, []untrustedNode{
-			{"another secret", f.secret("other"), []string{"comes from another secret", "the same --peer-secret-file"}, []string{"the caller refused this node's certificate", "the same --peer-secret-file"}},
-			{"no secret", nil, []string{"this node speaks TLS with its peers, and the caller plaintext", "the same --peer-secret-file"}, []string{"the caller speaks plaintext, and this node TLS", "the same --peer-secret-file"}},
-			{"a certificate", certificates, []string{"comes from a --peer-secret-file, and this node goes by certificates", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"or goes by certificates"}},
+			{"another secret", f.secret("other"), []string{"from a different secret", "the same --peer-secret-file"}, []string{"the caller rejected this node's certificate", "the same --peer-secret-file"}},
+			{"no secret", nil, []string{"this node uses TLS for peer connections, but the caller uses plaintext", "the same --peer-secret-file"}, []string{"the caller uses plaintext, but this node uses TLS", "the same --peer-secret-file"}},
+			{"a certificate", certificates, []string{"from a --peer-secret-file, but this node uses certificate files", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"or certificate files"}},
 		}},
 		"certificates": {certificates, []untrustedNode{
-			{"another CA", f.certificate(theirs, "theirs", "prod"), []string{"none of the CAs", "add its CA"}, []string{"the caller refused this node's certificate", "a CA that is not in its --peer-tls-ca"}},
-			{"another cluster", f.certificate(ours, "test", "test"), []string{"its certificate is of cluster", "correct --join"}, []string{"the caller refused this node's certificate", "another cluster"}},
-			{"no certificate", nil, []string{"this node speaks TLS with its peers, and the caller plaintext", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"the caller speaks plaintext, and this node TLS"}},
-			{"a secret", secret, []string{"comes from no secret", "the same --peer-secret-file"}, nil},
+			{"another CA", f.certificate(theirs, "theirs", "prod"), []string{"not signed by any CA", "add its CA"}, []string{"the caller rejected this node's certificate", "a CA that is not in its --peer-tls-ca"}},
+			{"another cluster", f.certificate(ours, "test", "test"), []string{"its certificate is for cluster", "correct --join"}, []string{"the caller rejected this node's certificate", "another cluster"}},
+			{"no certificate", nil, []string{"this node uses TLS for peer connections, but the caller uses plaintext", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"the caller uses plaintext, but this node uses TLS"}},
+			{"a secret", secret, []string{"is not derived from a secret", "the same --peer-secret-file"}, nil},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

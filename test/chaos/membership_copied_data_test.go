@@ -18,7 +18,7 @@ func awaitDuplicateRejected(t *testing.T, duplicate *chaos.Node) {
 	t.Helper()
 	chaos.Until(t, convergeTimeout, "the twin to say that it is refused", func() error {
 		if log := duplicate.Log(); !strings.Contains(log, "another running process uses the same data") &&
-			!strings.Contains(log, "has been further than its disk is now") {
+			!strings.Contains(log, "was once ahead of its current state") {
 			return fmt.Errorf("it has not")
 		}
 		return nil

@@ -23,7 +23,7 @@ func TestPause_RaftLeaderResumes_ReportsPause(t *testing.T) {
 	other.Post("/v1/locks/nightly", "wait", "30s", "ttl", "10m", "owner", "new").Want(t, 201)
 	paused.Resume()
 
-	const reason = "its sidecar did not run for "
+	const reason = "its sidecar was paused for "
 	if lost := held.Await(10*time.Second, "lost"); !strings.Contains(lost.Raw, reason) {
 		t.Errorf("the holder was told %s", lost)
 	}
@@ -31,8 +31,8 @@ func TestPause_RaftLeaderResumes_ReportsPause(t *testing.T) {
 		t.Errorf("the sidecar lists %s", losses)
 	}
 	paused.AwaitReady()
-	if log := paused.Log(); !strings.Contains(log, "this process did not run") ||
-		strings.Contains(log, "a member of the group does not answer") {
+	if log := paused.Log(); !strings.Contains(log, "detected process pause") ||
+		strings.Contains(log, "member is unreachable") {
 		t.Errorf("the log:\n%s", log)
 	}
 }

@@ -103,7 +103,7 @@ func wantMinority(t *testing.T, n *chaos.Node, held chaos.Answer) {
 		t.Errorf("a replica cut off for seconds says that it is %d ms old", last)
 	}
 	shown := n.Run("show", "--server", n.API, "kept")
-	if !strings.Contains(shown.Stdout, "lock kept is held, exclusive, as this sidecar knew it") {
+	if !strings.Contains(shown.Stdout, "lock kept is held, exclusive, as last seen by this sidecar") {
 		t.Errorf("show: %+v", shown)
 	}
 	n.Get("/livez").Want(t, 200)

@@ -30,7 +30,7 @@ func TestRecover_StdoutClosed_Completes(t *testing.T) {
 	if err := cmd.Run(); err != nil {
 		t.Errorf("recover: %v", err)
 	}
-	if r := n.Run("recover", "--show", "--data-dir", n.Dir); !strings.Contains(r.Stdout, "is a group of one") {
+	if r := n.Run("recover", "--show", "--data-dir", n.Dir); !strings.Contains(r.Stdout, "does not need recovery") {
 		t.Errorf("nothing was recovered:\n%s%s", r.Stdout, r.Stderr)
 	}
 }

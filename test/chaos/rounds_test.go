@@ -28,7 +28,7 @@ func TestRounds_LateMachines_ReportResult(t *testing.T) {
 
 	want(run(0, "monday", "echo sent; exit 3"), 3, "sent\n", "")
 	want(run(0, "monday", again), 75, "", "nightly: monday failed on ") // a supervisor retries
-	want(run(1, "monday", again), 75, "", " (exit code 3), and is not run again\n")
+	want(run(1, "monday", again), 75, "", " (exit code 3) and will not be retried\n")
 
 	want(run(0, "tuesday", "echo sent"), 0, "sent\n", "")
 	want(run(1, "tuesday", again), 0, "", "nightly: tuesday is done (") // the machine was off
@@ -47,5 +47,5 @@ func TestRounds_LateMachines_ReportResult(t *testing.T) {
 	want(run(1, "tuesday", again), 0, "", "nightly: tuesday is done\n")
 
 	g.Nodes[0].Post("/v1/locks/nightly", "round", "thursday", "ttl", "1s", "owner", "web-0:17").Want(t, 201)
-	want(run(1, "thursday", again), 75, "", "nightly: thursday was begun on web-0, and did not end\n")
+	want(run(1, "thursday", again), 75, "", "nightly: thursday started on web-0 but did not finish\n")
 }

@@ -140,7 +140,7 @@ func TestPeerPort_KeysAddedToMember_FailsToStart(t *testing.T) {
 	}
 	ran := n.Run("serve", "--node", n.Name, "--data-dir", n.Dir, "--api-addr", n.API, "--peer-addr", n.Peer,
 		"--api-access-file", keys)
-	if ran.Code != 1 || !strings.Contains(ran.Stderr, "belongs to a group with other members") {
+	if ran.Code != 1 || !strings.Contains(ran.Stderr, "belongs to a multi-node cluster") {
 		t.Errorf("it ended with %d: %s", ran.Code, ran.Stderr)
 	}
 }
@@ -200,7 +200,7 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey)+"  - broken\n")
 	chaos.Until(t, reloadTimeout, "the broken file to be named", func() error {
 		if text := w.Log(); !strings.Contains(text, "level=ERROR") ||
-			!strings.Contains(text, "line 3: not YAML, a field that is unknown") {
+			!strings.Contains(text, "line 3: invalid YAML, an unknown or duplicate field") {
 			return errors.New("the log says nothing of it")
 		}
 		return nil
@@ -355,7 +355,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 
 	other := chaos.Plan(t, 1, "--api-socket", w.socket).Nodes[0]
 	other.Start()
-	if code := other.Wait(); code != 1 || !strings.Contains(other.Log(), "somebody listens on "+w.socket) ||
+	if code := other.Wait(); code != 1 || !strings.Contains(other.Log(), "socket "+w.socket+" is in use") ||
 		!strings.Contains(other.Log(), "--api-socket") {
 		t.Errorf("a second process on the socket ended with %d", code)
 	}
@@ -366,7 +366,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 	w.write(file, "data")
 	third := chaos.Plan(t, 1, "--api-socket", file).Nodes[0]
 	third.Start()
-	if code := third.Wait(); code != 1 || !strings.Contains(third.Log(), "no socket: it is left alone") {
+	if code := third.Wait(); code != 1 || !strings.Contains(third.Log(), "not a socket; not replacing it") {
 		t.Errorf("a file in place of the socket: ended with %d", code)
 	}
 	if content, err := os.ReadFile(file); err != nil || string(content) != "data" {

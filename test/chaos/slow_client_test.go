@@ -111,7 +111,7 @@ func TestEvents_SlowReader_IsDisconnected(t *testing.T) {
 	if seen != names || len(before) > 0 {
 		t.Errorf("the state of %d locks has %d", names, seen)
 	}
-	awaitLog(t, n, "an answer was not taken")
+	awaitLog(t, n, "failed to write response")
 	n.Post("/v1/locks/last", "ttl", "1h").Want(t, 201)
 	if f := brisk.Await(10*time.Second, "granted"); f.Name != "last" {
 		t.Errorf("a brisk reader saw %s", f)

@@ -34,7 +34,7 @@ func TestStartup_SingleNodeData_RejectsLargerClusterSize(t *testing.T) {
 	if code := n.Wait(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
 	}
-	awaitLog(t, n, "belongs to a group of one",
+	awaitLog(t, n, "belongs to a single-node cluster",
 		"or start it with --cluster-size 1 and let the others join it (--cluster-state existing)")
 	n.Start()
 	n.AwaitReady()
@@ -49,7 +49,7 @@ func TestShutdown_LogsReason(t *testing.T) {
 	if code := rival.Wait(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
 	}
-	awaitLog(t, rival, "open the API")
+	awaitLog(t, rival, "listen on API address")
 	if log := rival.Log(); strings.Contains(log, "msg=stopping") {
 		t.Errorf("it never ran: %s", log)
 	}
@@ -91,7 +91,7 @@ func TestJoin_DifferentCluster_IsRejected(t *testing.T) {
 
 	fresh := chaos.Plan(t, 1).Nodes[0]
 	fresh.Start("--cluster-size", "3", "--join", one.Peer, "--join", other.Peer, "--join", fresh.Peer)
-	awaitLog(t, fresh, "different groups", idA, idB)
+	awaitLog(t, fresh, "different clusters", idA, idB)
 	fresh.Get("/readyz").Want(t, 503, "not_ready")
 
 	for n, id := range map[*chaos.Node]string{one: idA, other: idB} {

@@ -33,18 +33,18 @@ func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
 	odd := g.Others(g.Leader())[0]
 	other := g.Others(odd)[0]
 	odd.Pause()
-	wantStatus(t, other, 3, odd.Name+" takes connections and does not answer: it is paused")
+	wantStatus(t, other, 3, odd.Name+" accepts connections but does not respond: it is paused")
 	odd.Resume()
 	wantStatus(t, other, 0, "healthy: 3 voters")
 
 	odd.Terminate()
-	wantStatus(t, other, 3, odd.Name+" was stopped in order")
+	wantStatus(t, other, 3, odd.Name+" was shut down gracefully")
 	odd.Start(f.secret("theirs")...)
-	wantStatus(t, odd, 1, "stopped: the other voters run, and refuse this sidecar", "and this sidecar another: copy it",
+	wantStatus(t, odd, 1, "stopped: the other voters are running but reject this node", "differs from this node's; copy it",
 		"the same --peer-secret-file")
 	wantStatus(t, other, 3, "copy it from here to "+odd.Name,
-		odd.Name+" runs, and it and this sidecar refuse each other", "comes from another secret")
-	if a := odd.Get("/readyz"); !strings.Contains(a.String(), "comes from another secret") {
+		odd.Name+" is running, but the peer handshake with this node was rejected", "from a different secret")
+	if a := odd.Get("/readyz"); !strings.Contains(a.String(), "from a different secret") {
 		t.Errorf("/readyz does not name the secret: %s", a)
 	}
 }
@@ -58,6 +58,6 @@ func TestStatus_PeerPortClosed_ReportedByEveryNode(t *testing.T) {
 	odd.Wait()
 	odd.Start("--peer-advertise", "127.0.0.1:1")
 	for _, n := range g.Nodes {
-		wantStatus(t, n, 0, odd.Name+" takes no new connections from ")
+		wantStatus(t, n, 0, odd.Name+" is not accepting new connections from ")
 	}
 }

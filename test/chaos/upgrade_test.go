@@ -98,7 +98,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 			return nil
 		})
 	}
-	status(fmt.Sprintf("level %d starts in ", level))
+	status(fmt.Sprintf("level %d will be enabled in ", level))
 	for _, program := range []string{old, next} {
 		for _, n := range g.Nodes[:2] {
 			restartWithRelease(t, g, n, program)
@@ -131,7 +131,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	fresh := g.Add("n4", append(chaos.Join(g.Nodes...), "--cluster-size", "3")...)
 	fresh.Start()
 	chaos.Until(t, 20*time.Second, "the group to refuse the old release", func() error {
-		if a := fresh.Get("/readyz"); !strings.Contains(a.Raw, "the group uses features of sidelock v99.0.0") {
+		if a := fresh.Get("/readyz"); !strings.Contains(a.Raw, "the cluster uses features of sidelock v99.0.0") {
 			return errors.New(a.String())
 		}
 		return nil

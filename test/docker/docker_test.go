@@ -136,7 +136,7 @@ func testDev(t *testing.T) {
 	id := mustRun(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
 	defer func() { mustRun(t, "docker", "rm", "--force", "--volumes", id) }()
 	chaos.Until(t, time.Minute, "a group of three", func() error {
-		if out := mustRun(t, "docker", "logs", id); !strings.Contains(out, "A group of 3") || !strings.Contains(out, "--pid host") {
+		if out := mustRun(t, "docker", "logs", id); !strings.Contains(out, "Started a 3-node cluster") || !strings.Contains(out, "--pid host") {
 			return fmt.Errorf("it says %q", out)
 		}
 		return nil

@@ -89,7 +89,7 @@ func TestNomadTask_Started_WaitsForBootstrap(t *testing.T) {
 	if live, ready := getStatus(ops, "/livez"), getStatus(ops, "/readyz"); live != 200 || ready != 503 {
 		t.Errorf("one of three is live: %d, ready: %d", live, ready)
 	}
-	p.until("it waits for the others", func() bool { return strings.Contains(p.log.String(), "waiting to form a group") })
+	p.until("it waits for the others", func() bool { return strings.Contains(p.log.String(), "waiting to bootstrap") })
 	p.wantNoWarningOfSettings()
 	p.stop(nomadMaxKillTimeout)
 }

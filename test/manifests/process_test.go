@@ -165,7 +165,7 @@ func writeFile(t *testing.T, path, text string) {
 // in deploy/.
 func (p *process) wantNoWarningOfSettings() {
 	p.t.Helper()
-	for _, bad := range []string{"is not known and was ignored", "survives no failure"} {
+	for _, bad := range []string{"is not known and was ignored", "tolerates no failure"} {
 		if strings.Contains(p.log.String(), bad) {
 			p.t.Errorf("it warns: %s", p.log)
 		}

@@ -160,7 +160,7 @@ func bootMachine(t *testing.T, words []string, name string, hostFlags []string) 
 func (m *machine) wantSoundForRoot() {
 	m.t.Helper()
 	out, err := exec.Command(binaryPath, append([]string{"doctor", "--config", m.config}, m.own...)...).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "a sidecar already runs on "+m.state) {
+	if err != nil || !strings.Contains(string(out), "a sidecar is already running on "+m.state) {
 		m.t.Errorf("doctor: %v\n%s", err, out)
 	}
 }

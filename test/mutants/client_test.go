@@ -25,7 +25,7 @@ var clientBugs = []mutant{
 	{"api: JSON without its header is a strange form", "httpapi/decode.go", "[]byte(\"{\")", "[]byte(\"[\")", "./httpapi", "TestDecode_JSONAsForm"},
 	{"run: a round is that of the next time", "cli/schedule.go", "last.Format(\"2006-01-02T15:04\")", "next.Format(\"2006-01-02T15:04\")", "./cli", "TestSchedule_"},
 	{"run: a nightly job ends with a short outage of its sidecar", "cli/round.go", "max(r.TTL, longest)", "r.TTL", "./cli", "TestRunOncePer_NoTTL"},
-	{"run: a failure of another machine is a success", "cli/round.go", "and is not run again\", where, orZero(latest.Exit)), ExitHeld", "and is not run again\", where, orZero(latest.Exit)), ExitOK", "./cli", "TestRound_"},
+	{"run: a failure of another machine is a success", "cli/round.go", "and will not be retried\", where, orZero(latest.Exit)), ExitHeld", "and will not be retried\", where, orZero(latest.Exit)), ExitOK", "./cli", "TestRound_"},
 	{"run: a command that never ran counts as a run", "cli/hold.go", "isLock && !v.started", "isLock && v.started", "./cli", "TestRun_InvalidCommand_FailsBeforeWaiting"},
 	{"client: DNS says where localhost is", "client/balancer.go", "host == \"localhost\"", "host == \"\"", "./client", "TestTransport_Localhost"},
 }

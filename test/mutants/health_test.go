@@ -14,5 +14,5 @@ var healthBugs = []mutant{
 	{"status: a certificate that has ended is only noted", "raftnode/status.go", "alarm, warning := n.deps.Certificates()", "warning, alarm := n.deps.Certificates()", "./raftnode", "TestStatus_CertificateExpires_WarnsThenRaisesAlarm"},
 	{"status: the exit code ignores how many may fail", "raftnode/internal/health/member_summary.go", "\treturn s.tolerance == 0 && (", "\treturn s.tolerance < 0 && (", "./raftnode/internal/health", "TestEvaluate_"},
 	{"status: a group that has lost a voter for good is healthy", "raftnode/internal/health/member_summary.go", "s.voters < min(in.MaxVoters, in.BootstrapExpect) || s.promotionPending(in)", "s.promotionPending(in)", "./raftnode", "TestDataDirectory_One"},
-	{"status: a member that had to stop was stopped in order", "raftnode/internal/health/member_summary.go", "	case m.Failure != \"\":\n		return m.Name + \" had to stop: \" + m.Failure\n", "", "./raftnode/internal/health", "TestEvaluate_"},
+	{"status: a member that had to stop was stopped in order", "raftnode/internal/health/member_summary.go", "	case m.Failure != \"\":\n		return m.Name + \" stopped with a fatal error: \" + m.Failure\n", "", "./raftnode/internal/health", "TestEvaluate_"},
 }

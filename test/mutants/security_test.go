@@ -11,7 +11,7 @@ var securityBugs = []mutant{
 	{"wall: every verb will do", "httpapi/auth.go", "if p := req.requireVerb(req.route.requiredVerbs); p != nil {", "if p := req.requireVerb(needsAnyVerb); p != nil {", "./httpapi", "TestAuth_AccessMatrix_ReturnsExpectedResponses"},
 	{"wall: an administrator's key releases by lease", "httpapi/request.go", "\tneeds := needsWrite\n", "\tneeds := needsWrite | needsAdmin\n", "./httpapi", "TestAuth_AccessMatrix_ReturnsExpectedResponses"},
 	{"wall: a writer's key releases by force", "httpapi/request.go", "\t\tneeds = needsAdmin\n", "\t\tneeds = needsAnyVerb\n", "./httpapi", "TestPropose_KeyMissingVerb_SubmitsNothing"},
-	{"wall: a refusal logs the header", "httpapi/auth.go", "\"refused: the API key is not known\", \"op\", req.route.op,", "\"refused: the API key is not known\", \"op\", req.route.op, \"sent\", sent,", "./httpapi", "TestAuth_AccessMatrix_ReturnsExpectedResponses"},
+	{"wall: a refusal logs the header", "httpapi/auth.go", "\"rejected request with unknown API key\", \"op\", req.route.op,", "\"rejected request with unknown API key\", \"op\", req.route.op, \"sent\", sent,", "./httpapi", "TestAuth_AccessMatrix_ReturnsExpectedResponses"},
 	{"wall: lists show all", "httpapi/locks.go", "!span.Exact || in.Name == span.Prefix {", "!span.Exact || in.Name != \"\" {", "./httpapi", "TestACL_Lists_ShowOnlyAllowedNames"},
 	{"wall: events tell all", "httpapi/events.go", ", AllowsName: req.key.AllowsName}", "}", "./httpapi", "TestACL_Events_ShowOnlyAllowedNames"},
 	{"wall: a stream whose key sees nothing falls silent", "raftnode/events/subscription.go", " || s.skipped >= maxSkippedEvents", "", "./raftnode/events", "FilterExcludesMany"},

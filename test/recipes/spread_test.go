@@ -66,7 +66,7 @@ func TestSpreadScript_OneLeadsAll_BalancesLeaders(t *testing.T) {
 		})
 	}
 	term := openTerminal(t, cluster, pathWithSidelock())
-	term.do("./spread.sh shard- | grep -c ' leads after ' >handovers; cat handovers", "6")
+	term.do("./spread.sh shard- | grep -c ' took over from ' >handovers; cat handovers", "6")
 	if count, _ := leaders(); !maps.Equal(count, map[string]int{"n1": 2, "n2": 2, "n3": 2}) {
 		t.Errorf("leaders after that: %v", count)
 	}

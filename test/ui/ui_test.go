@@ -78,13 +78,13 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.shows(rowSelector("election", "scheduler"), "web-0", "10.0.0.1:8080", "1")
 
 	leader.Kill()
-	p.shows("#headline", "At risk: if one more voter is lost, the group stops")
+	p.shows("#headline", "At risk: one more voter failure will cause quorum loss")
 	p.shows("#because", leader.Name+" is unreachable")
 	p.shows("#dots li[data-health=unreachable]", leader.Name, "unreachable")
 	p.shows("#member-rows tr.away", leader.Name, "unreachable")
 	p.shows("#group-count", "1 unreachable")
 	p.shows("#feed", "group\n"+leader.Name+" is unreachable", "group\n"+g.Leader().Name+" is the Raft leader")
-	p.shows("#announce", "At risk: if one more voter is lost, the group stops")
+	p.shows("#announce", "At risk: one more voter failure will cause quorum loss")
 	other.Post("/v1/locks/after", "owner", "web-2", "ttl", "60s").Want(t, 201)
 	p.shows(rowSelector("lock", "after"), "web-2")
 
@@ -99,14 +99,14 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.shows("#member-rows tr:has(.also:not(:empty))", here.Name, "unreachable")
 	here.Start()
 	p.shows("#link", "live")
-	p.shows("#headline", "At risk: if one more voter is lost, the group stops")
+	p.shows("#headline", "At risk: one more voter failure will cause quorum loss")
 	other.Post("/v1/locks/again", "owner", "web-3", "ttl", "60s").Want(t, 201)
 	p.shows("#feed", "granted\nagain web-3")
 
 	here.Hold("/v1/locks/backup", "owner", "db-1", "ttl", "8s").Await(renderTimeout, "held")
 	p.shows("#kept-rows", "backup", "held")
 	other.Kill()
-	p.shows("#headline", "Stopped: 1 of 3 voters can be reached, and 2 are needed")
+	p.shows("#headline", "Stopped: 1 of 3 voters reachable; quorum requires 2")
 	p.shows("#kept-rows", "backup", "in jeopardy: ")
 	p.shows("#kept-count", "1 in jeopardy")
 	p.shows("#lock-rows", "again", "web-3")
@@ -177,7 +177,7 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 	p.shows("#link", "needs an API key")
 
 	p.press("not-a-key" + kb.Enter) // the key input has the focus
-	p.shows("#key-wrong", "does not know the API key")
+	p.shows("#key-wrong", "Unknown API key")
 	p.press(apiKey + kb.Enter)
 	p.shows(rowSelector("lock", "web.a"), "web-0")
 	p.shows("#link", "live")
@@ -224,7 +224,7 @@ func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
 	p.shows("#locks-count", "2000")
 	p.shows("#locks ~ .pages", "1 to 50 of 2000")
 	p.holds("document.querySelectorAll('#lock-rows tr').length === 50")
-	p.shows("#headline", "Healthy: a group of one")
+	p.shows("#headline", "Healthy: single-node cluster")
 
 	focused := func(selector string) { t.Helper(); p.holds("document.activeElement.matches(\"" + selector + "\")") }
 	p.press(kb.Tab)

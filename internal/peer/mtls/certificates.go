@@ -24,7 +24,7 @@ func loadCertificates(caFile, certFile, keyFile string, now func() time.Time) (*
 		return nil, err
 	}
 	if err := s.verifyPeerChain(s.chain()); err != nil {
-		return nil, fmt.Errorf("this node's certificate in %s would be refused by its peers: it %w", certFile, err)
+		return nil, fmt.Errorf("this node's certificate in %s would be rejected by its peers: it %w", certFile, err)
 	}
 	s.computeExpiries()
 	s.configure()
@@ -41,7 +41,8 @@ func (s *tlsState) loadCAs(file string) error {
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
 		if strings.HasSuffix(block.Type, "PRIVATE KEY") {
 			return fmt.Errorf(
-				"%s holds a private key: with a CA's key, anybody can create members; keep it away from the nodes, and put only certificates into --peer-tls-ca", file)
+				"%s contains a private key: anyone with a CA's key can create members; keep it away from the nodes, "+
+					"and put only certificates in --peer-tls-ca", file)
 		}
 		if block.Type != "CERTIFICATE" {
 			continue
@@ -52,14 +53,15 @@ func (s *tlsState) loadCAs(file string) error {
 		}
 		if !c.BasicConstraintsValid || !c.IsCA {
 			return fmt.Errorf(
-				"%s (--peer-tls-ca), certificate %d (subject %s) is not that of a CA: it lacks basicConstraints CA:TRUE", file, count+1,
+				"%s (--peer-tls-ca), certificate %d (subject %s) is not a CA certificate: basicConstraints CA:TRUE is missing",
+				file, count+1,
 				quote(c.Subject.String()))
 		}
 		count++
 		s.roots.AddCert(c)
 	}
 	if count == 0 {
-		return fmt.Errorf("%s (--peer-tls-ca) holds no certificate in PEM: put those of the CAs there", file)
+		return fmt.Errorf("%s (--peer-tls-ca) contains no PEM certificate: add the CA certificates to it", file)
 	}
 	return nil
 }
@@ -75,7 +77,7 @@ func (s *tlsState) loadKeyPair(certFile, keyFile string) error {
 	}
 	if s.keyPair, err = tls.X509KeyPair(cert, key); err != nil {
 		return fmt.Errorf(
-			"%s (--peer-tls-cert) and %s (--peer-tls-key) are no certificate with its private key, which must not be encrypted: %w",
+			"%s (--peer-tls-cert) and %s (--peer-tls-key) are not a valid key pair (the key must not be encrypted): %w",
 			certFile, keyFile, err)
 	}
 	if s.identity, err = parseIdentity(s.keyPair.Leaf); err != nil {
@@ -115,7 +117,7 @@ func readPEM(flag, file string) ([]byte, error) {
 	if block, _ := pem.Decode(content); block == nil {
 		return nil,
 			fmt.Errorf(
-				"%s (%s) holds nothing in PEM, which would begin with -----BEGIN: if it is in DER, convert it with openssl", file,
+				"%s (%s) contains no PEM data (no -----BEGIN line): if it is in DER format, convert it with openssl", file,
 				flag)
 	}
 	return content, nil
@@ -148,9 +150,11 @@ func DescribeExpiries(now time.Time, expiries []Expiry) (expired, expiring strin
 	for _, e := range expiries {
 		switch {
 		case now.After(e.NotAfter):
-			expiredMsgs = append(expiredMsgs, fmt.Sprintf("the certificate in %s ended on %s", e.File, e.NotAfter.Format(time.DateOnly)))
+			expiredMsgs = append(expiredMsgs, fmt.Sprintf("the certificate in %s expired on %s",
+				e.File, e.NotAfter.Format(time.DateOnly)))
 		case now.After(e.RenewAt()):
-			expiringMsgs = append(expiringMsgs, fmt.Sprintf("the certificate in %s ends on %s", e.File, e.NotAfter.Format(time.DateOnly)))
+			expiringMsgs = append(expiringMsgs, fmt.Sprintf("the certificate in %s expires on %s",
+				e.File, e.NotAfter.Format(time.DateOnly)))
 		}
 	}
 	return joinExpiryMessages(expiredMsgs), joinExpiryMessages(expiringMsgs)
@@ -160,14 +164,14 @@ func joinExpiryMessages(texts []string) string {
 	if len(texts) == 0 {
 		return ""
 	}
-	return strings.Join(slices.Compact(texts), ", and ") + ": replace the file, which is read again without a restart"
+	return strings.Join(slices.Compact(texts), ", and ") + ": replace the file; it is reloaded without a restart"
 }
 
 // logWarnings logs why changed files could not be loaded and which certificates expire soon.
 func (m *Manager) logWarnings(reloadErr error) {
 	if reloadErr != nil {
-		m.log.Error("the new "+m.credentialKind+
-			" cannot be used: the old one stays in force until this process ends, and it could not start again", "err", reloadErr)
+		m.log.Error("failed to reload "+m.credentialKind, "err", reloadErr,
+			"hint", "the old one stays in effect until this process exits; fix the file, or the next start will fail")
 	}
 	WarnExpiring(m.log, m.now(), m.Expiries())
 }
@@ -176,9 +180,9 @@ func (m *Manager) logWarnings(reloadErr error) {
 func WarnExpiring(log *slog.Logger, now time.Time, expiries []Expiry) {
 	expired, expiring := DescribeExpiries(now, expiries)
 	if expired != "" {
-		log.Warn("certificates have ended: new connections are refused", "which", expired)
+		log.Warn("certificates have expired; new connections are rejected", "which", expired)
 	}
 	if expiring != "" {
-		log.Warn("certificates end soon", "which", expiring)
+		log.Warn("certificates expire soon", "which", expiring)
 	}
 }

@@ -19,8 +19,8 @@ func TestFromCertificates_InvalidFiles_FailAtStartup(t *testing.T) {
 		"no file":         {func() certFiles { f := newCertFiles(t, good, ca); must(t, os.Remove(f.ca)); return f }, []string{"--peer-tls-ca cannot be read", "ca.crt"}},
 		"no certificate":  {func() certFiles { f := newCertFiles(t, good, ca); must(t, os.Remove(f.cert)); return f }, []string{"--peer-tls-cert cannot be read", "node.crt"}},
 		"no key":          {func() certFiles { f := newCertFiles(t, good, ca); must(t, os.Remove(f.key)); return f }, []string{"--peer-tls-key cannot be read", "node.key"}},
-		"DER":             {func() certFiles { f := newCertFiles(t, good, ca); writeFile(t, f.ca, "\x30\x82\x01\x00"); return f }, []string{"ca.crt", "nothing in PEM", "convert it with openssl"}},
-		"CA without a CA": {func() certFiles { f := newCertFiles(t, good, ca); writeFile(t, f.ca, good.cert); return f }, []string{"ca.crt", "is not that of a CA", "basicConstraints"}},
+		"DER":             {func() certFiles { f := newCertFiles(t, good, ca); writeFile(t, f.ca, "\x30\x82\x01\x00"); return f }, []string{"ca.crt", "no PEM data", "convert it with openssl"}},
+		"CA without a CA": {func() certFiles { f := newCertFiles(t, good, ca); writeFile(t, f.ca, good.cert); return f }, []string{"ca.crt", "is not a CA certificate", "basicConstraints"}},
 		"CA's key":        {func() certFiles { f := newCertFiles(t, good, ca); writeFile(t, f.ca, ca.pem+good.key); return f }, []string{"ca.crt", "private key", "keep it away from the nodes"}},
 		"CA of damaged DER": {func() certFiles {
 			f := newCertFiles(t, good, ca)
@@ -31,16 +31,16 @@ func TestFromCertificates_InvalidFiles_FailAtStartup(t *testing.T) {
 			f := newCertFiles(t, good, ca)
 			writeFile(t, f.ca, encodePEM("PUBLIC KEY", []byte("x")))
 			return f
-		}, []string{"ca.crt", "holds no certificate"}},
-		"files swapped": {func() certFiles { f := newCertFiles(t, good, ca); f.cert, f.key = f.key, f.cert; return f }, []string{"--peer-tls-cert", "--peer-tls-key", "no certificate with its private key"}},
+		}, []string{"ca.crt", "contains no PEM certificate"}},
+		"files swapped": {func() certFiles { f := newCertFiles(t, good, ca); f.cert, f.key = f.key, f.cert; return f }, []string{"--peer-tls-cert", "--peer-tls-key", "not a valid key pair"}},
 		"key of another": {func() certFiles {
 			return newCertFiles(t, pemKeyPair{good.cert, ca.issue("sidelock://prod", nil).key}, ca)
-		}, []string{"no certificate with its private key", "does not match"}},
+		}, []string{"not a valid key pair", "does not match"}},
 		"encrypted key": {func() certFiles {
 			return newCertFiles(t, pemKeyPair{good.cert, encodePEM("ENCRYPTED PRIVATE KEY", []byte("x"))}, ca)
 		}, []string{"node.key", "must not be encrypted"}},
-		"another CA":     {func() certFiles { return newCertFiles(t, unknownCA.issue("sidelock://prod", nil), ca) }, []string{"node.crt", "none of the CAs", `"CN=stranger"`}},
-		"a link missing": {func() certFiles { return newCertFiles(t, intermediate.issue("sidelock://prod", nil), ca) }, []string{"none of the CAs", `"CN=between"`}},
+		"another CA":     {func() certFiles { return newCertFiles(t, unknownCA.issue("sidelock://prod", nil), ca) }, []string{"node.crt", "not signed by any CA", `"CN=stranger"`}},
+		"a link missing": {func() certFiles { return newCertFiles(t, intermediate.issue("sidelock://prod", nil), ca) }, []string{"not signed by any CA", `"CN=between"`}},
 		"no name":        {func() certFiles { return newCertFiles(t, ca.issue("", nil), ca) }, []string{"node.crt", "names 0 sidelock clusters", "sidelock://CLUSTER/NODE"}},
 		"expired": {func() certFiles {
 			return newCertFiles(t, ca.issue("sidelock://prod",

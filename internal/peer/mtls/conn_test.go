@@ -63,7 +63,7 @@ func TestHandshake_ContextDone_Aborts(t *testing.T) {
 			go io.Copy(io.Discard, right)
 			began := time.Now()
 			_, err := shake(ctx, left)
-			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "it hangs") ||
+			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "it is unresponsive") ||
 				time.Since(began) != time.Second {
 				t.Errorf("%s: after %v: %v", name, time.Since(began), err)
 			}

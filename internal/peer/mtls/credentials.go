@@ -115,13 +115,13 @@ func (m *Manager) load(read func() (*tlsState, error)) error {
 	}
 	prev := m.current.Swap(next)
 	if prev == nil {
-		m.logState(next, "peer connections are encrypted, and both sides show who they are")
+		m.logState(next, "peer connections are encrypted and mutually authenticated")
 		return nil
 	}
-	m.logState(next, "the new "+m.credentialKind+" is in force")
+	m.logState(next, "reloaded "+m.credentialKind)
 	if prev.identity.cluster != next.identity.cluster {
-		m.log.Warn("this node's certificate is of another cluster now: it talks to that cluster's nodes alone", "was",
-			prev.identity.cluster, "is", next.identity.cluster)
+		m.log.Warn("peer certificate now names a different cluster", "was",
+			prev.identity.cluster, "is", next.identity.cluster, "hint", "this node can now connect only to nodes of that cluster")
 	}
 	m.mu.Lock()
 	callbacks := slices.Clone(m.onChange)
@@ -140,6 +140,6 @@ func (m *Manager) logState(s *tlsState, message string) {
 		m.log.Info(message, "by", m.credentialKind, "name", s.identity.String(), "valid_until", formatTime(s.keyPair.Leaf.NotAfter))
 	}
 	for _, file := range s.worldReadable {
-		m.log.Warn("every user may read this file: run chmod 600", "file", file)
+		m.log.Warn("file is world-readable", "file", file, "hint", "run chmod 600")
 	}
 }

@@ -77,11 +77,11 @@ func deriveCA(secret string) (*x509.Certificate, ed25519.PrivateKey, error) {
 func issueLeaf(ca *x509.Certificate, caKey ed25519.PrivateKey) (tls.Certificate, error) {
 	public, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make the peer key: %w", err)
+		return tls.Certificate{}, fmt.Errorf("generate peer key: %w", err)
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make the peer certificate: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create peer certificate: %w", err)
 	}
 	leaf, err := sign(&x509.Certificate{
 		SerialNumber:          serial,
@@ -105,7 +105,7 @@ func sign(template, parent *x509.Certificate, public crypto.PublicKey, key ed255
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, parent, public, key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate from the peer secret: %w", err)
+		return nil, fmt.Errorf("create certificate from peer secret: %w", err)
 	}
 	return x509.ParseCertificate(raw)
 }

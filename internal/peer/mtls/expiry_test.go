@@ -46,7 +46,7 @@ func TestExpiryWarning_LoggedDailyBeforeAndAfterExpiry(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		tr, err := FromCertificates(ctx, f.ca, f.cert, f.key, slog.New(log), withPollInterval(time.Hour))
 		must(t, err)
-		soon := func() int { return log.count("WARN certificates end soon", f.cert, "without a restart") }
+		soon := func() int { return log.count("WARN certificates expire soon", f.cert, "without a restart") }
 		time.Sleep(85*day + time.Minute) // the certificate was already an hour old at the start
 		synctest.Wait()
 		if n := soon(); n != 0 {
@@ -59,7 +59,7 @@ func TestExpiryWarning_LoggedDailyBeforeAndAfterExpiry(t *testing.T) {
 		}
 		time.Sleep(3 * day)
 		synctest.Wait()
-		if n := log.count("WARN certificates have ended", f.cert, "replace the file"); n != 3 {
+		if n := log.count("WARN certificates have expired", f.cert, "replace the file"); n != 3 {
 			t.Errorf("said %d times in 3 days after the end:\n%s", n, log.text())
 		}
 		f.writeKeyPair(t, ca.issue("sidelock://prod", validFor(100*day)))
@@ -87,7 +87,7 @@ func TestExpiryWarning_ShortLivedCertificate_StartsInLastThird(t *testing.T) {
 			c.NotBefore = c.NotAfter.Add(-m.life)
 		}), ca)
 		_, log, _ := f.open(t)
-		if n := log.count("WARN certificates end soon", f.cert); n != m.want {
+		if n := log.count("WARN certificates expire soon", f.cert); n != m.want {
 			t.Errorf("of one of %v with %v left, said %d times", m.life, m.left, n)
 		}
 	}
@@ -105,7 +105,7 @@ func TestExpiries_TwoCAs_UsesIssuingCA(t *testing.T) {
 	}{{old, 1}, {next, 0}} {
 		f := newCertFiles(t, c.own.issue("sidelock://prod", validFor(365*day)), old, next)
 		tr, log, _ := f.open(t)
-		if n := log.count("WARN certificates end soon", f.ca); n != c.want {
+		if n := log.count("WARN certificates expire soon", f.ca); n != c.want {
 			t.Errorf("with a certificate from %s, said %d times", c.own.cert.Subject, n)
 		}
 		due := slices.ContainsFunc(tr.Expiries(), func(e Expiry) bool { return time.Now().After(e.RenewAt()) })
@@ -122,11 +122,11 @@ func TestDescribeExpiries_ClassifiesByRemainingLifetime(t *testing.T) {
 		ended, soon string
 	}{
 		"fresh":        {all: []Expiry{{"peer", "a.crt", now.Add(15 * day), 90 * day}}},
-		"soon":         {all: []Expiry{{"peer", "a.crt", now.Add(13 * day), 90 * day}}, soon: "a.crt ends on 2030-05-14"},
+		"soon":         {all: []Expiry{{"peer", "a.crt", now.Add(13 * day), 90 * day}}, soon: "a.crt expires on 2030-05-14"},
 		"a day, fresh": {all: []Expiry{{"peer", "a.crt", now.Add(20 * time.Hour), day}}},
-		"a day, late":  {all: []Expiry{{"peer", "a.crt", now.Add(time.Hour), day}}, soon: "a.crt ends on 2030-05-01"},
-		"ended":        {all: []Expiry{{"api", "a.crt", now.Add(-day), 90 * day}}, ended: "a.crt ended on 2030-04-30"},
-		"the CA":       {all: []Expiry{{"ca", "ca.crt", now.Add(-day), 900 * day}}, ended: "ca.crt ended on 2030-04-30"},
+		"a day, late":  {all: []Expiry{{"peer", "a.crt", now.Add(time.Hour), day}}, soon: "a.crt expires on 2030-05-01"},
+		"ended":        {all: []Expiry{{"api", "a.crt", now.Add(-day), 90 * day}}, ended: "a.crt expired on 2030-04-30"},
+		"the CA":       {all: []Expiry{{"ca", "ca.crt", now.Add(-day), 900 * day}}, ended: "ca.crt expired on 2030-04-30"},
 	} {
 		ended, soon := DescribeExpiries(now, c.all)
 		for _, text := range [][2]string{{ended, c.ended}, {soon, c.soon}} {
@@ -147,7 +147,7 @@ func TestReload_FileStaysInvalid_IsLoggedDaily(t *testing.T) {
 		writeFile(t, file, "short\n")
 		time.Sleep(3*day + time.Minute)
 		synctest.Wait()
-		if n := log.count("ERROR the new peer secret cannot be used"); n != 1+3 {
+		if n := log.count("ERROR failed to reload peer secret"); n != 1+3 {
 			t.Errorf("%d times, want once at the change and daily for 3 days:\n%s", n, log.text())
 		}
 		cancel()

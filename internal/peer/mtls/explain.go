@@ -54,10 +54,11 @@ func (s *tlsState) explainHandshake(addr string, err error) error {
 		return s.explainAlert(remote, code, err)
 	}
 	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintext(e.RecordHeader[:]) {
-		return fmt.Errorf("%s speaks plaintext, and this node TLS: %s", remote, s.mismatchHint())
+		return fmt.Errorf("%s uses plaintext, but this node uses TLS: %s", remote, s.mismatchHint())
 	}
 	return fmt.Errorf(
-		"the TLS handshake with %s failed: it hangs, is stopping, at its limit of connections, or no %s, set up like this one: %w",
+		"the TLS handshake with %s failed: it is unresponsive, shutting down, at its connection limit, "+
+			"or not a %s configured like this one: %w",
 		remote, expected, err)
 }
 
@@ -71,7 +72,8 @@ func (m *Manager) ExplainError(c net.Conn, addr string, err error) error {
 		return s.explainAlert(remote, code, err)
 	}
 	return fmt.Errorf(
-		"%s gave no answer to the hello: it hangs, is stopping, or refused this node's certificate, and then its log says why: %w",
+		"%s did not respond to the hello: it is unresponsive, is shutting down, "+
+			"or rejected this node's certificate (see its log for the reason): %w",
 		remote, err)
 }
 
@@ -82,33 +84,38 @@ func (s *tlsState) explainAlert(remote string, code uint64, err error) error {
 	switch code {
 	case alertNoProtocol:
 		return fmt.Errorf(
-			"%s speaks TLS, but not as a sidelock peer port does: it is another service's, or sidelock's API; correct --join (%w)", remote, err)
+			"%s uses TLS but is not a sidelock peer port: it belongs to another service or to the sidelock API; "+
+				"correct --join (%w)", remote, err)
 	case alertBadCertificate, alertUnsupportedCertificate, alertCertificateExpired, alertCertificateUnknown,
 		alertUnknownCA, alertCertificateRequired:
 	default:
-		return fmt.Errorf("%s broke off: its log says why (%w)", remote, err)
+		return fmt.Errorf("%s aborted the connection: see its log for the reason (%w)", remote, err)
 	}
 	if s.secretIDs != nil {
 		return fmt.Errorf(
-			"%s refused this node's certificate, which comes from the secret %s: it has another secret, or goes by certificates; give both the same --peer-secret-file (%w)",
+			"%s rejected this node's certificate, which is derived from the secret %s: "+
+				"it uses a different secret or certificate files; give both the same --peer-secret-file (%w)",
 			remote, s.secretIDs[0], err)
 	}
 	switch code {
 	case alertUnknownCA:
 		return fmt.Errorf(
-			"%s does not know the CA of this node's certificate in %s (issuer %s): add that CA to the file of --peer-tls-ca there, or issue a certificate from one that it knows (%w)",
+			"%s does not trust the CA of this node's certificate in %s (issuer %s): add that CA to its --peer-tls-ca file, "+
+				"or issue a certificate from a CA that it trusts (%w)",
 			remote, s.certFile, quote(leaf.Issuer.String()), err)
 	case alertCertificateExpired:
 		now := s.now()
-		remedy := "correct the clock that is wrong, here or there, or replace the CA's; its log says which"
+		remedy := "correct the clock on either node, or replace the CA certificate; see its log for the reason"
 		if now.After(leaf.NotAfter) {
-			remedy = "issue a new one, which a running sidecar reads by itself"
+			remedy = "issue a new one, which a running sidecar reloads automatically"
 		}
 		return fmt.Errorf(
-			"%s finds this node's certificate in %s, or that of its CA, out of date: it is valid from %s to %s, and this clock says %s: %s (%w)",
+			"%s considers this node's certificate in %s, or its CA, expired or not yet valid: it is valid from %s to %s, "+
+				"and the local time is %s: %s (%w)",
 			remote, s.certFile, formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), remedy, err)
 	}
 	return fmt.Errorf(
-		"%s refused this node's certificate in %s (%s, issuer %s, valid until %s): to it, the certificate is of another cluster, from a CA that is not in its --peer-tls-ca, or out of date; its log says which (%w)",
+		"%s rejected this node's certificate in %s (%s, issuer %s, valid until %s): the certificate is for another cluster, "+
+			"from a CA that is not in its --peer-tls-ca, or expired or not yet valid; see its log for the reason (%w)",
 		remote, s.certFile, s.identity, quote(leaf.Issuer.String()), formatTime(leaf.NotAfter), err)
 }

@@ -48,7 +48,7 @@ func (s *tlsState) verifyConnection(cs tls.ConnectionState) error {
 		return err
 	}
 	if cs.NegotiatedProtocol != alpnProtocol {
-		return &verifyError{reason: "is in order, but it does not speak the protocol of peers: is it a sidelock peer port?"}
+		return &verifyError{reason: "is valid, but it did not negotiate the peer protocol: is it a sidelock peer port?"}
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func (m *Manager) Server(ctx context.Context, c net.Conn) (net.Conn, error) {
 		return s.newConn(secured, c), nil
 	}
 	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintext(e.RecordHeader[:]) {
-		peer.RejectInPlaintext(c, "this node speaks TLS with its peers, and the caller plaintext: "+s.mismatchHint())
+		peer.RejectInPlaintext(c, "this node uses TLS for peer connections, but the caller uses plaintext: "+s.mismatchHint())
 	} else if ctx.Err() == nil {
 		peer.Linger(c) // the caller may have sent its hello already, and must still receive the alert
 	}
@@ -101,7 +101,7 @@ func (m *Manager) Revalidate(c net.Conn) error {
 		return errors.New("the connection was not secured: close it")
 	}
 	if err := m.current.Load().verifyPeerChain(secured.chain); err != nil {
-		return fmt.Errorf("the connection's other side is not trusted any more: its certificate %w", err)
+		return fmt.Errorf("the remote node is no longer trusted: its certificate %w", err)
 	}
 	return nil
 }
@@ -127,7 +127,7 @@ func (m *Manager) VerifyIdentity(c net.Conn, h peer.Hello) error {
 	}
 	if id.node != "" && id.node != h.Name {
 		return fmt.Errorf(
-			"the node that calls itself %s has a certificate for node %s: give it one of its own, or start it with --node %[2]s",
+			"the node named %s has a certificate for node %s: give it its own certificate, or start it with --node %[2]s",
 			quote(h.Name), quote(id.node))
 	}
 	return nil

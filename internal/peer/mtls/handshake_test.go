@@ -38,7 +38,7 @@ func TestServer_NonTLSBytes_AreRejectedAndLogged(t *testing.T) {
 			c := dialRaw(t, b)
 			c.Write([]byte(sent))
 			mustBeClosed(t, c)
-			b.log.await(t, "WARN", "the TLS handshake with the caller failed", "no sidelock node")
+			b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
 		})
 	}
 }
@@ -48,7 +48,7 @@ func TestServer_MalformedHandshake_IsRejected(t *testing.T) {
 	c := dialRaw(t, b)
 	c.Write([]byte("\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00")) // a ClientHello of one byte
 	mustBeClosed(t, c)
-	b.log.await(t, "WARN", "the TLS handshake with the caller failed", "no sidelock node")
+	b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
 }
 
 func TestServer_CallerClosesImmediately_IsLogged(t *testing.T) {
@@ -72,7 +72,7 @@ func TestServer_StalledHandshake_TimesOut(t *testing.T) {
 	if took := time.Since(began); took < peer.HelloTimeout-100*time.Millisecond || took > peer.HelloTimeout+waitTimeout/2 {
 		t.Errorf("closed after %v, not %v", took, peer.HelloTimeout)
 	}
-	b.log.await(t, "WARN", "the TLS handshake with the caller failed", "it hangs")
+	b.log.await(t, "WARN", "the TLS handshake with the caller failed", "it is unresponsive")
 }
 
 // dialWithTLSConfig connects to b like another TLS program, using a configuration modified by change.
@@ -98,13 +98,13 @@ func TestServer_OtherTLSClients_AreRejected(t *testing.T) {
 		sees   []string
 	}{
 		"no certificate": {func(c *tls.Config) { c.Certificates = nil }, "certificate required",
-			[]string{"didn't provide a certificate", "no sidelock node, set up like this one"}},
+			[]string{"didn't provide a certificate", "not a sidelock node configured like this one"}},
 		"TLS 1.2": {func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 }, "protocol version",
-			[]string{"unsupported versions", "no sidelock node, set up like this one"}},
+			[]string{"unsupported versions", "not a sidelock node configured like this one"}},
 		"the protocol of another": {func(c *tls.Config) { c.NextProtos = []string{"h2"} }, "no application protocol",
-			[]string{"unsupported application protocols", "no sidelock node, set up like this one"}},
+			[]string{"unsupported application protocols", "not a sidelock node configured like this one"}},
 		"no protocol": {func(c *tls.Config) { c.NextProtos = nil }, "bad certificate",
-			[]string{"does not speak the protocol of peers"}},
+			[]string{"did not negotiate the peer protocol"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := startNode(t, "b", managerFromSecrets(t, oldSecret))
@@ -182,14 +182,14 @@ func TestClient_NotAPeerPort_IsExplained(t *testing.T) {
 	t.Run("HTTP", func(t *testing.T) {
 		s := httptest.NewServer(http.NotFoundHandler())
 		defer s.Close()
-		probe(t, s.Listener.Addr().String(), waitTimeout, "no sidelock peer port")
+		probe(t, s.Listener.Addr().String(), waitTimeout, "not a sidelock peer port")
 	})
 	t.Run("HTTPS", func(t *testing.T) {
 		s := httptest.NewUnstartedServer(http.NotFoundHandler())
 		s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
 		s.StartTLS()
 		defer s.Close()
-		probe(t, s.Listener.Addr().String(), waitTimeout, "speaks TLS, but not as a sidelock peer port", "correct --join")
+		probe(t, s.Listener.Addr().String(), waitTimeout, "uses TLS but is not a sidelock peer port", "correct --join")
 	})
 	raw := func(serve func(net.Conn)) string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -204,16 +204,16 @@ func TestClient_NotAPeerPort_IsExplained(t *testing.T) {
 	}
 	t.Run("greets first", func(t *testing.T) {
 		probe(t, raw(func(c net.Conn) { c.Write([]byte("220 mail ready\r\n")); io.Copy(io.Discard, c) }), waitTimeout,
-			"no sidelock peer port")
+			"not a sidelock peer port")
 	})
 	t.Run("closes", func(t *testing.T) {
 		probe(t, raw(func(c net.Conn) { io.ReadFull(c, make([]byte, 50)); c.Close() }), waitTimeout,
-			"at its limit of connections")
+			"at its connection limit")
 	})
 	t.Run("says nothing", func(t *testing.T) {
 		began := time.Now()
 		probe(t, raw(func(c net.Conn) { io.Copy(io.Discard, c) }), 200*time.Millisecond,
-			"it hangs", "no sidelock peer port")
+			"it is unresponsive", "not a sidelock peer port")
 		if took := time.Since(began); took > waitTimeout/2 {
 			t.Errorf("only after %v", took)
 		}
@@ -223,11 +223,11 @@ func TestClient_NotAPeerPort_IsExplained(t *testing.T) {
 func TestExplainError_WrapsErrorWithLikelyCauses(t *testing.T) {
 	s := managerFromSecrets(t, oldSecret)
 	if err := s.ExplainError(nil, "x:1", io.EOF); err == nil ||
-		len(missingSubstrings(err.Error(), []string{"peer x:1", "its log says why", "EOF"})) > 0 {
+		len(missingSubstrings(err.Error(), []string{"peer x:1", "see its log", "EOF"})) > 0 {
 		t.Errorf("%v", err)
 	}
 	if err := s.ExplainError(nil, "x:1", os.ErrDeadlineExceeded); !errors.Is(err, os.ErrDeadlineExceeded) ||
-		!strings.Contains(err.Error(), "no answer to the hello: it hangs") {
+		!strings.Contains(err.Error(), "did not respond to the hello: it is unresponsive") {
 		t.Errorf("%v", err)
 	}
 }

@@ -45,7 +45,7 @@ func TestReload_InvalidSecretFile_KeepsOldAndLogsOnce(t *testing.T) {
 			a, b := nodes[0], nodes[1]
 			c := a.mustDial(b.testNode)
 			spoil(t, paths[0])
-			a.log.await(t, "ERROR", "the new peer secret cannot be used", "the old one stays in force",
+			a.log.await(t, "ERROR", "failed to reload peer secret", "the old one stays in effect",
 				"openssl rand -base64 32")
 			waitForPolls(t)
 			if n := a.log.count("ERROR"); n != 1 {
@@ -56,7 +56,7 @@ func TestReload_InvalidSecretFile_KeepsOldAndLogsOnce(t *testing.T) {
 			b.mustDial(a.testNode)
 			writeFile(t, paths[0], newSecret+"\n"+oldSecret+"\n")
 			awaitChange(t, a.changes)
-			a.log.await(t, "the new peer secret is in force", "issuing="+fingerprint(t, newSecret))
+			a.log.await(t, "reloaded peer secret", "issuing="+fingerprint(t, newSecret))
 		})
 	}
 }
@@ -89,13 +89,13 @@ func TestReload_InvalidCertificates_KeepsOld(t *testing.T) {
 		spoil func(t *testing.T, f certFiles)
 		says  []string
 	}{
-		"certificate without its key": {func(t *testing.T, f certFiles) { writeFile(t, f.cert, other.cert) }, []string{"node.crt", "node.key", "no certificate with its private key"}},
+		"certificate without its key": {func(t *testing.T, f certFiles) { writeFile(t, f.cert, other.cert) }, []string{"node.crt", "node.key", "not a valid key pair"}},
 		"certificate of a stranger": {func(t *testing.T, f certFiles) { f.writeKeyPair(t, unknownCA.issue("sidelock://prod/a", nil)) },
-			[]string{"would be refused by its peers", "none of the CAs", `"CN=stranger"`}},
+			[]string{"would be rejected by its peers", "not signed by any CA", `"CN=stranger"`}},
 		"expired": {func(t *testing.T, f certFiles) {
 			f.writeKeyPair(t, ca.issue("sidelock://prod/a", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }))
-		}, []string{"would be refused by its peers", "it expired at", "issue a new one"}},
-		"no CA":   {func(t *testing.T, f certFiles) { writeFile(t, f.ca, "# none\n") }, []string{"--peer-tls-ca", "nothing in PEM"}},
+		}, []string{"would be rejected by its peers", "it expired at", "issue a new one"}},
+		"no CA":   {func(t *testing.T, f certFiles) { writeFile(t, f.ca, "# none\n") }, []string{"--peer-tls-ca", "no PEM data"}},
 		"no name": {func(t *testing.T, f certFiles) { f.writeKeyPair(t, ca.issue("", nil)) }, []string{"names 0 sidelock clusters", "sidelock://CLUSTER/NODE"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -103,14 +103,14 @@ func TestReload_InvalidCertificates_KeepsOld(t *testing.T) {
 			a, b := nodes[0], nodes[1]
 			c := a.mustDial(b.testNode)
 			m.spoil(t, nodeFiles[0])
-			a.log.await(t, append([]string{"ERROR", "the new peer certificate cannot be used", "the old one stays in force"},
+			a.log.await(t, append([]string{"ERROR", "failed to reload peer certificate", "the old one stays in effect"},
 				m.says...)...)
 			must(t, ping(c))
 			a.mustDial(b.testNode)
 			b.mustDial(a.testNode)
 			nodeFiles[0].writeCAs(t, ca)
 			nodeFiles[0].writeKeyPair(t, ca.issue("sidelock://prod/a", nil))
-			a.log.await(t, "the new peer certificate is in force")
+			a.log.await(t, "reloaded peer certificate")
 			a.mustDial(b.testNode)
 		})
 	}
@@ -122,7 +122,7 @@ func TestReload_ClusterNameChanges_Warns(t *testing.T) {
 	c := nodes[0].mustDial(nodes[1].testNode)
 	nodeFiles[0].writeKeyPair(t, ca.issue("sidelock://other", nil))
 	awaitChange(t, nodes[0].changes)
-	nodes[0].log.await(t, "WARN", "of another cluster now", "was=prod", "is=other")
+	nodes[0].log.await(t, "WARN", "now names a different cluster", "was=prod", "is=other")
 	mustBeClosed(t, c)
 }
 
@@ -132,7 +132,7 @@ func TestManager_Close_StopsReloading(t *testing.T) {
 	a.manager.Close()
 	writeFile(t, paths[0], newSecret)
 	waitForPolls(t)
-	if len(a.changes) != 0 || a.log.count("in force") != 0 {
+	if len(a.changes) != 0 || a.log.count("reloaded peer") != 0 {
 		t.Errorf("looked:\n%s", a.log.text())
 	}
 	a.mustDial(nodes[1].testNode) // the current credentials stay in effect

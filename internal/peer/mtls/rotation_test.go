@@ -97,7 +97,7 @@ func TestRotation_SecretInThreeSteps_RejectsNoPeer(t *testing.T) {
 	mustAllWork(t, second)
 	mustAllWork(t, dialRing(nodes))
 	for _, n := range nodes {
-		n.log.await(t, "INFO the new peer secret is in force", "issuing="+fingerprint(t, newSecret), "accepted=["+
+		n.log.await(t, "INFO reloaded peer secret", "issuing="+fingerprint(t, newSecret), "accepted=["+
 			fingerprint(t, newSecret)+"]")
 		if text := n.log.text() + n.testNode.log.text(); strings.Contains(text, "WARN") || strings.Contains(text, "ERROR") ||
 			strings.Contains(text, oldSecret[:12]) || strings.Contains(text, newSecret[:12]) {
@@ -157,7 +157,7 @@ func TestVerifyIdentity_HandshakeRacesReload_UsesNewCredentials(t *testing.T) {
 	must(t, s.VerifyIdentity(c, peer.Hello{}))
 	s.current.Store(new.current.Load())
 	err = s.VerifyIdentity(c, peer.Hello{})
-	if err == nil || len(missingSubstrings(err.Error(), []string{"not trusted any more", "another secret",
+	if err == nil || len(missingSubstrings(err.Error(), []string{"no longer trusted", "different secret",
 		fingerprint(t, oldSecret)})) > 0 {
 		t.Errorf("vouched for: %v", err)
 	}

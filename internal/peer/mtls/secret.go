@@ -11,18 +11,18 @@ import (
 )
 
 // secretHint is appended to errors about a secret.
-const secretHint = "make one with: openssl rand -base64 32"
+const secretHint = "generate one with: openssl rand -base64 32"
 
 // loadSecret builds a tlsState from a file with one secret per line.
 func loadSecret(file string) (*tlsState, error) {
 	content, err := reload.Read(file)
 	if err != nil {
-		return nil, fmt.Errorf("the file of the peer secret cannot be read: %w; correct --peer-secret-file, or %s", err,
+		return nil, fmt.Errorf("the peer secret file cannot be read: %w; correct --peer-secret-file, or %s", err,
 			secretHint)
 	}
 	secrets, err := parseSecrets(string(content))
 	if err != nil {
-		return nil, fmt.Errorf("%s is no file of peer secrets: %w", file, err)
+		return nil, fmt.Errorf("%s is not a valid peer secret file: %w", file, err)
 	}
 	s, err := deriveState(secrets)
 	if err != nil {
@@ -37,13 +37,15 @@ func loadSecret(file string) (*tlsState, error) {
 func parseSecrets(content string) ([]string, error) {
 	if strings.Contains(content, "-----BEGIN ") {
 		return nil,
-			errors.New("it is in PEM, as certificates and keys are: those belong to --peer-tls-ca, --peer-tls-cert and --peer-tls-key; " +
+			errors.New("it contains PEM data: pass certificates and keys to --peer-tls-ca, " +
+				"--peer-tls-cert and --peer-tls-key; " +
 				secretHint)
 	}
 	if i := strings.IndexFunc(content, isNonText); i >= 0 {
 		return nil,
 			fmt.Errorf(
-				"line %d has something in it that is not printable ASCII: secrets are text, which is the same on every machine; %s",
+				"line %d contains a character that is not printable ASCII: "+
+					"secrets must be text that is identical on every machine; %s",
 				1+strings.Count(content[:i], "\n"), secretHint)
 	}
 	var secrets []string
@@ -60,10 +62,11 @@ func parseSecrets(content string) ([]string, error) {
 		secrets = append(secrets, line)
 	}
 	if len(secrets) == 0 {
-		return nil, errors.New("it has no secret in it, only comments or nothing; " + secretHint)
+		return nil, errors.New("it contains no secret, only comments or blank lines; " + secretHint)
 	}
 	if len(secrets) > MaxSecrets {
-		return nil, fmt.Errorf("it has %d secrets, at most %d: remove those that no node issues with any more", len(secrets),
+		return nil, fmt.Errorf("it has %d secrets, at most %d are allowed: "+
+			"remove those that no node uses for issuing any longer", len(secrets),
 			MaxSecrets)
 	}
 	return secrets, nil
@@ -85,7 +88,8 @@ func Weakness(s string) string {
 	}
 	switch {
 	case strings.Contains(strings.TrimRight(s, "="), "="):
-		return "has = in its midst, and looks like two secrets: end every line, the last of a file too, before another file is appended"
+		return "contains = in the middle and looks like two secrets: " +
+			"make sure that each file ends with a newline before concatenating files"
 	case strings.HasPrefix(s, "replace-this"):
 		return "is an example from the documentation"
 	case len(s) < MinSecretLength:
@@ -93,9 +97,9 @@ func Weakness(s string) string {
 	case len(distinct) < minDistinctChars:
 		return fmt.Sprintf("has only %d different characters", len(distinct))
 	case isPeriodic(s):
-		return "repeats itself"
+		return "is a repeating pattern"
 	case steps > len(s)/2:
-		return "is mostly a row such as abc or 123"
+		return "is mostly a sequence such as abc or 123"
 	}
 	return ""
 }

@@ -48,7 +48,8 @@ func (s *tlsState) verifyPeerChain(chain []*x509.Certificate) error {
 	if id.cluster != s.identity.cluster {
 		return &verifyError{
 			reason: fmt.Sprintf(
-				"is of cluster %s, and that of this node of cluster %s: correct --join, or issue a certificate for the right cluster",
+				"is for cluster %s, but this node's is for cluster %s: correct --join, "+
+					"or issue a certificate for the right cluster",
 				quote(id.cluster), quote(s.identity.cluster))}
 	}
 	return nil
@@ -71,38 +72,41 @@ func (s *tlsState) explainX509Error(leaf *x509.Certificate, err error) string {
 	switch {
 	// If one side uses a secret and the other uses certificates, report only that.
 	case s.secretIDs != nil && !isSecretDerived(leaf):
-		return fmt.Sprintf("(issuer %s) comes from no secret, and this node goes by one: %s", quote(leaf.Issuer.String()),
+		return fmt.Sprintf("(issuer %s) is not derived from a secret, but this node uses one: %s", quote(leaf.Issuer.String()),
 			s.mismatchHint())
 	case s.secretIDs == nil && isSecretDerived(leaf):
-		return "comes from a --peer-secret-file, and this node goes by certificates: " + s.mismatchHint()
+		return "is derived from a --peer-secret-file, but this node uses certificate files: " + s.mismatchHint()
 	case isInvalid && invalid.Reason == x509.Expired:
 		return s.explainExpired(leaf, invalid.Cert)
 	case isInvalid && invalid.Reason == x509.IncompatibleUsage:
-		return "is not for both sides of a connection: its extendedKeyUsage must name serverAuth and clientAuth, or be absent"
+		return "is not valid for both client and server use: its extendedKeyUsage must name serverAuth and clientAuth, " +
+			"or be absent"
 	case !unknown:
 		return fmt.Sprintf("is not accepted: %v", err)
 	case s.secretIDs != nil:
 		return fmt.Sprintf(
-			"comes from another secret, %s, than this node accepts, %s: give both the same --peer-secret-file",
+			"is derived from a different secret, %s, but this node accepts %s: give both the same --peer-secret-file",
 			quote(leaf.Issuer.CommonName), strings.Join(s.secretIDs, ", "))
 	}
 	return fmt.Sprintf(
-		"(issuer %s) is from none of the CAs that this node has in %s: add its CA to the file of --peer-tls-ca, or issue it a certificate from one of those",
+		"(issuer %s) is not signed by any CA in this node's %s: add its CA to the --peer-tls-ca file, "+
+			"or issue it a certificate from one of those CAs",
 		quote(leaf.Issuer.String()), s.caFile)
 }
 
 func (s *tlsState) explainExpired(leaf, c *x509.Certificate) string {
 	prefix := ""
 	if !c.Equal(leaf) {
-		prefix = fmt.Sprintf("cannot be traced to a CA in date: that of %s ", quote(c.Subject.String()))
+		prefix = fmt.Sprintf("does not chain to a currently valid CA: the certificate of %s ", quote(c.Subject.String()))
 	}
 	now := s.now()
 	if now.Before(c.NotBefore) {
 		return fmt.Sprintf(
-			"%sis not valid before %s, and this clock says %s: correct the clock that is wrong, here or where it was issued, or wait",
+			"%sis not valid before %s, and the local time is %s: correct the clock on this node or on the issuer, or wait",
 			prefix, formatTime(c.NotBefore), formatTime(now))
 	}
-	return fmt.Sprintf("%sexpired at %s, and this clock says %s: issue a new one, which a running sidecar reads by itself", prefix,
+	return fmt.Sprintf("%sexpired at %s, and the local time is %s: issue a new one, "+
+		"which a running sidecar reloads automatically", prefix,
 		formatTime(c.NotAfter), formatTime(now))
 }
 
@@ -110,7 +114,7 @@ func (s *tlsState) mismatchHint() string {
 	if s.secretIDs != nil {
 		return "give all nodes the same --peer-secret-file"
 	}
-	return "give all nodes --peer-tls-ca, --peer-tls-cert and --peer-tls-key, with certificates of one cluster"
+	return "give all nodes --peer-tls-ca, --peer-tls-cert and --peer-tls-key, with certificates for the same cluster"
 }
 
 func isSecretDerived(c *x509.Certificate) bool {
@@ -122,7 +126,7 @@ func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 // uriScheme is the scheme of the URI that names cluster and node in a certificate.
 const uriScheme = "sidelock"
 
-const uriHint = "put one URI SAN sidelock://CLUSTER or sidelock://CLUSTER/NODE into it"
+const uriHint = "it must have exactly one URI SAN, sidelock://CLUSTER or sidelock://CLUSTER/NODE"
 
 // certIdentity is the cluster and node named in a certificate.
 type certIdentity struct {

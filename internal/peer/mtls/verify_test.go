@@ -63,7 +63,7 @@ func TestHandshake_DifferentSecret_WarnsOnce(t *testing.T) {
 	a.mux.Close() // waits until all connections are served
 	b.mux.Close()
 	for _, n := range []*testNode{a, b} {
-		if all, useful := n.log.count("WARN"), n.log.count("WARN", "another secret", "--peer-secret-file"); all != 1 || useful != 1 {
+		if all, useful := n.log.count("WARN"), n.log.count("WARN", "different secret", "--peer-secret-file"); all != 1 || useful != 1 {
 			t.Errorf("%s has %d warnings, %d with the cause, want 1:\n%s", n.name, all, useful, n.log.text())
 		}
 	}
@@ -80,21 +80,21 @@ func TestHandshake_Secrets_AuthenticatePeers(t *testing.T) {
 		"old one gone at the caller":  {caller: managerFromSecrets(t, newSecret), callee: managerFromSecrets(t, newSecret, oldSecret)},
 		"another": {
 			caller: managerFromSecrets(t, otherSecret), callee: managerFromSecrets(t, oldSecret),
-			wantCallerErr: []string{"is not trusted", "comes from another secret", old, other, "the same --peer-secret-file"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "the secret " + old,
+			wantCallerErr: []string{"is not trusted", "from a different secret", old, other, "the same --peer-secret-file"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "the secret " + old,
 				"the same --peer-secret-file"},
 		},
 		"new one used too early by the caller": {
 			caller: managerFromSecrets(t, newSecret, oldSecret), callee: managerFromSecrets(t, oldSecret),
-			wantCallerErr: []string{"refused this node's certificate", "the secret " + new,
+			wantCallerErr: []string{"rejected this node's certificate", "the secret " + new,
 				"the same --peer-secret-file"},
-			wantCalleeLog: []string{"the caller is not trusted", "another secret, \"" + new, old,
+			wantCalleeLog: []string{"the caller is not trusted", "different secret, \"" + new, old,
 				"the same --peer-secret-file"},
 		},
 		"new one used too early by the called": {
 			caller: managerFromSecrets(t, oldSecret), callee: managerFromSecrets(t, newSecret, oldSecret),
-			wantCallerErr: []string{"is not trusted", "another secret, \"" + new, old, "the same --peer-secret-file"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "the secret " + new,
+			wantCallerErr: []string{"is not trusted", "different secret, \"" + new, old, "the same --peer-secret-file"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "the secret " + new,
 				"the same --peer-secret-file"},
 		},
 	} {
@@ -108,36 +108,36 @@ func TestHandshake_MixedSecurityModes_AreRejected(t *testing.T) {
 	for name, m := range map[string]handshakeCase{
 		"plaintext calls secret": {
 			caller: peer.Plain{}, callee: managerFromSecrets(t, oldSecret),
-			wantCallerErr: []string{"this node speaks TLS with its peers, and the caller plaintext", "the same --peer-secret-file",
+			wantCallerErr: []string{"this node uses TLS for peer connections, but the caller uses plaintext", "the same --peer-secret-file",
 				"(certificate)"},
-			wantCalleeLog: []string{"the caller speaks plaintext, and this node TLS", "the same --peer-secret-file"},
+			wantCalleeLog: []string{"the caller uses plaintext, but this node uses TLS", "the same --peer-secret-file"},
 		},
 		"secret calls plaintext": {
 			caller: managerFromSecrets(t, oldSecret), callee: peer.Plain{},
-			wantCallerErr: []string{"speaks plaintext, and this node TLS", "the same --peer-secret-file"},
-			wantCalleeLog: []string{"the caller speaks TLS, and this node does not", "--peer-secret-file"},
+			wantCallerErr: []string{"uses plaintext, but this node uses TLS", "the same --peer-secret-file"},
+			wantCalleeLog: []string{"the caller uses TLS, but this node does not", "--peer-secret-file"},
 		},
 		"plaintext calls certificates": {
 			caller: peer.Plain{}, callee: certificate,
-			wantCallerErr: []string{"this node speaks TLS with its peers, and the caller plaintext",
+			wantCallerErr: []string{"this node uses TLS for peer connections, but the caller uses plaintext",
 				"--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
-			wantCalleeLog: []string{"the caller speaks plaintext, and this node TLS", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
+			wantCalleeLog: []string{"the caller uses plaintext, but this node uses TLS", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
 		},
 		"certificates call plaintext": {
 			caller: certificate, callee: peer.Plain{},
-			wantCallerErr: []string{"speaks plaintext, and this node TLS", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
-			wantCalleeLog: []string{"the caller speaks TLS, and this node does not", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
+			wantCallerErr: []string{"uses plaintext, but this node uses TLS", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
+			wantCalleeLog: []string{"the caller uses TLS, but this node does not", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
 		},
 		"secret calls certificates": {
 			caller: managerFromSecrets(t, oldSecret), callee: certificate,
-			wantCallerErr: []string{"is not trusted", "comes from no secret", "the same --peer-secret-file"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "its log says which"},
+			wantCallerErr: []string{"is not trusted", "is not derived from a secret", "the same --peer-secret-file"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "see its log"},
 		},
 		"certificates call secret": {
 			caller: certificate, callee: managerFromSecrets(t, oldSecret),
-			wantCallerErr: []string{"is not trusted", "comes from a --peer-secret-file, and this node goes by certificates",
+			wantCallerErr: []string{"is not trusted", "from a --peer-secret-file, but this node uses certificate files",
 				"--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "or goes by certificates", "--peer-secret-file"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "or certificate files", "--peer-secret-file"},
 		},
 	} {
 		t.Run(name, m.run)
@@ -161,58 +161,58 @@ func TestHandshake_Certificates_AuthenticatePeers(t *testing.T) {
 		},
 		"CA unknown to the caller": {
 			caller: managerFromCertificate(t, plain(ca), ca), callee: managerFromCertificate(t, plain(ca2), ca, ca2),
-			wantCallerErr: []string{"is not trusted", `issuer "CN=second CA"`, "none of the CAs", "ca.crt", "add its CA"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "node.crt", `issuer "CN=second CA"`,
-				"a CA that is not in its --peer-tls-ca", "its log says which"},
+			wantCallerErr: []string{"is not trusted", `issuer "CN=second CA"`, "not signed by any CA", "ca.crt", "add its CA"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "node.crt", `issuer "CN=second CA"`,
+				"a CA that is not in its --peer-tls-ca", "see its log"},
 		},
 		"CA unknown to the called": {
 			caller: managerFromCertificate(t, plain(ca2), ca, ca2), callee: managerFromCertificate(t, plain(ca), ca),
-			wantCallerErr: []string{"does not know the CA of this node's certificate", "node.crt", `issuer "CN=second CA"`,
-				"add that CA to the file of --peer-tls-ca there"},
-			wantCalleeLog: []string{"the caller is not trusted", `issuer "CN=second CA"`, "none of the CAs", "add its CA"},
+			wantCallerErr: []string{"does not trust the CA of this node's certificate", "node.crt", `issuer "CN=second CA"`,
+				"add that CA to its --peer-tls-ca file"},
+			wantCalleeLog: []string{"the caller is not trusted", `issuer "CN=second CA"`, "not signed by any CA", "add its CA"},
 		},
 		"caller of another cluster": {
 			caller: unvalidatedManager(t, ca.issue("sidelock://test", nil), "prod", ca), callee: managerFromCertificate(t, plain(ca), ca),
-			wantCallerErr: []string{"refused this node's certificate", "another cluster", "its log says which"},
-			wantCalleeLog: []string{"the caller is not trusted", `is of cluster "test"`, `of cluster "prod"`, "correct --join"},
+			wantCallerErr: []string{"rejected this node's certificate", "another cluster", "see its log"},
+			wantCalleeLog: []string{"the caller is not trusted", `is for cluster "test"`, `this node's is for cluster "prod"`, "correct --join"},
 		},
 		"two clusters of one CA": {
 			caller: managerFromCertificate(t, ca.issue("sidelock://test", nil), ca), callee: managerFromCertificate(t, plain(ca), ca),
-			wantCallerErr: []string{"is not trusted", `is of cluster "prod"`, `of cluster "test"`, "correct --join"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "sidelock://prod", "another cluster",
-				"its log says which"},
+			wantCallerErr: []string{"is not trusted", `is for cluster "prod"`, `this node's is for cluster "test"`, "correct --join"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "sidelock://prod", "another cluster",
+				"see its log"},
 		},
 		"caller without a name": {
 			caller: unvalidatedManager(t, ca.issue("", nil), "prod", ca), callee: managerFromCertificate(t, plain(ca), ca),
-			wantCallerErr: []string{"refused this node's certificate", "its log says which"},
+			wantCallerErr: []string{"rejected this node's certificate", "see its log"},
 			wantCalleeLog: []string{"the caller is not trusted", "names 0 sidelock clusters", "sidelock://CLUSTER/NODE"},
 		},
 		"called without a name": {
 			caller: managerFromCertificate(t, plain(ca), ca), callee: unvalidatedManager(t, ca.issue("", nil), "prod", ca),
 			wantCallerErr: []string{"is not trusted", "names 0 sidelock clusters", "sidelock://CLUSTER/NODE"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "its log says which"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "see its log"},
 		},
 		"caller that may only serve": {
 			caller:        unvalidatedManager(t, ca.issue("sidelock://prod", onlyUsage(x509.ExtKeyUsageServerAuth)), "prod", ca),
 			callee:        managerFromCertificate(t, plain(ca), ca),
-			wantCallerErr: []string{"refused this node's certificate", "its log says which"},
+			wantCallerErr: []string{"rejected this node's certificate", "see its log"},
 			wantCalleeLog: []string{"the caller is not trusted", "extendedKeyUsage must name serverAuth and clientAuth"},
 		},
 		"caller that may only call": {
 			caller:        unvalidatedManager(t, ca.issue("sidelock://prod", onlyUsage(x509.ExtKeyUsageClientAuth)), "prod", ca),
 			callee:        managerFromCertificate(t, plain(ca), ca),
-			wantCallerErr: []string{"refused this node's certificate", "its log says which"},
+			wantCallerErr: []string{"rejected this node's certificate", "see its log"},
 			wantCalleeLog: []string{"the caller is not trusted", "extendedKeyUsage must name serverAuth and clientAuth"},
 		},
 		"caller by the name of another": {
 			caller: managerFromCertificate(t, ca.issue("sidelock://prod/web-0", nil), ca), callee: managerFromCertificate(t, plain(ca), ca),
 			callerName:    "web-1",
-			wantCallerErr: []string{`calls itself "web-1" has a certificate for node "web-0"`, "--node", "(certificate)"},
-			wantCalleeLog: []string{`calls itself "web-1" has a certificate for node "web-0"`, "--node", "code=certificate"},
+			wantCallerErr: []string{`node named "web-1" has a certificate for node "web-0"`, "--node", "(certificate)"},
+			wantCalleeLog: []string{`node named "web-1" has a certificate for node "web-0"`, "--node", "code=certificate"},
 		},
 		"called by the name of another": {
 			caller: managerFromCertificate(t, plain(ca), ca), callee: managerFromCertificate(t, ca.issue("sidelock://prod/web-0", nil), ca),
-			wantCallerErr: []string{`calls itself "called" has a certificate for node "web-0"`, "--node", "(certificate)"},
+			wantCallerErr: []string{`node named "called" has a certificate for node "web-0"`, "--node", "(certificate)"},
 		},
 	} {
 		t.Run(name, m.run)
@@ -247,31 +247,31 @@ func TestHandshake_ClockSkew_IsExplained(t *testing.T) {
 	for name, m := range map[string]handshakeCase{
 		"caller's has expired": {
 			caller: with(short, 0), callee: with(lasting, 800*day),
-			wantCallerErr: []string{"finds this node's certificate", "node.crt", "out of date: it is valid from", "this clock says",
+			wantCallerErr: []string{"considers this node's certificate", "node.crt", "expired or not yet valid: it is valid from", "the local time is",
 				"correct the clock"},
-			wantCalleeLog: []string{"the caller is not trusted", "expired at", "this clock says", "issue a new one"},
+			wantCalleeLog: []string{"the caller is not trusted", "expired at", "the local time is", "issue a new one"},
 		},
 		"called's has expired": {
 			caller: with(lasting, 800*day), callee: with(short, 0),
-			wantCallerErr: []string{"is not trusted", "expired at", "this clock says", "issue a new one"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "out of date", "its log says which"},
+			wantCallerErr: []string{"is not trusted", "expired at", "the local time is", "issue a new one"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "expired or not yet valid", "see its log"},
 		},
 		"caller's is not valid yet": {
 			caller: with(short, 0), callee: with(lasting, -800*day),
-			wantCallerErr: []string{"finds this node's certificate", "out of date: it is valid from", "this clock says",
+			wantCallerErr: []string{"considers this node's certificate", "expired or not yet valid: it is valid from", "the local time is",
 				"correct the clock"},
-			wantCalleeLog: []string{"the caller is not trusted", "is not valid before", "this clock says", "correct the clock"},
+			wantCalleeLog: []string{"the caller is not trusted", "is not valid before", "the local time is", "correct the clock"},
 		},
 		"called's is not valid yet": {
 			caller: with(lasting, -800*day), callee: with(short, 0),
-			wantCallerErr: []string{"is not trusted", "is not valid before", "this clock says", "correct the clock"},
-			wantCalleeLog: []string{"the caller refused this node's certificate", "out of date", "its log says which"},
+			wantCallerErr: []string{"is not trusted", "is not valid before", "the local time is", "correct the clock"},
+			wantCalleeLog: []string{"the caller rejected this node's certificate", "expired or not yet valid", "see its log"},
 		},
 		"the caller's CA has expired": {
 			caller: outlived, callee: knowsBoth,
-			wantCallerErr: []string{"or that of its CA, out of date", "replace the CA's", "its log says which"},
+			wantCallerErr: []string{"or its CA, expired or not yet valid", "replace the CA certificate", "see its log"},
 			wantCalleeLog: []string{"the caller is not trusted",
-				`cannot be traced to a CA in date: that of "CN=short CA" expired at`},
+				`does not chain to a currently valid CA: the certificate of "CN=short CA" expired at`},
 		},
 	} {
 		t.Run(name, m.run)

@@ -47,7 +47,7 @@ func (h batchHeader) put(b []byte) {
 }
 
 // ErrFormat is the cause of a *CorruptError if a later release wrote the log.
-var ErrFormat = errors.New("has a format that this release does not know")
+var ErrFormat = errors.New("has a format that this release does not support")
 
 var errChecksum = errors.New("has a wrong checksum")
 

@@ -116,7 +116,7 @@ func (l *Log) readWholeSegment(s *segment) ([]byte, error) {
 		return nil, err
 	}
 	if size < l.segmentSize || size%sectorSize != 0 {
-		return nil, &CorruptError{File: s.name(), Err: fmt.Errorf("is cut off or too long: it has %d bytes", size)}
+		return nil, &CorruptError{File: s.name(), Err: fmt.Errorf("is truncated or too long: it has %d bytes", size)}
 	}
 	buf := make([]byte, size)
 	_, err = s.file.ReadAt(buf, 0)
@@ -136,7 +136,8 @@ func (l *Log) removePreparedSegment(s *segment, following []uint64) error {
 	}
 	h, err := parseHeader(buf)
 	if err != nil || h.Seq != l.nextSeq+1 || len(following) > 1 || !isZero(buf[sectorSize:]) {
-		return &CorruptError{File: s.name(), Err: fmt.Errorf("has lost its end: %s goes on", next.name())}
+		return &CorruptError{File: s.name(), Err: fmt.Errorf("is missing its last batches: the log continues in %s",
+			next.name())}
 	}
 	return l.dir.Remove(next.name())
 }
@@ -154,7 +155,7 @@ func (l *Log) scan(s *segment, buf []byte) (full bool, err error) {
 			err = l.checkHeader(h)
 		}
 		if err == nil && h.size() > int64(len(b)) {
-			err = errors.New("reaches beyond the end of the file")
+			err = errors.New("extends past the end of the file")
 		}
 		if err != nil {
 			return false, s.corruptBatchError(err)
@@ -183,9 +184,9 @@ func (s *segment) corruptBatchError(err error) error {
 func (l *Log) checkHeader(h batchHeader) error {
 	switch {
 	case h.Owner != l.owner:
-		return errors.New("is of another node's log")
+		return errors.New("belongs to another node's log")
 	case l.nextSeq != 0 && h.Seq != l.nextSeq:
-		return fmt.Errorf("has the number %d, expected %d", h.Seq, l.nextSeq)
+		return fmt.Errorf("has sequence number %d, expected %d", h.Seq, l.nextSeq)
 	}
 	return nil
 }
@@ -215,7 +216,7 @@ func (l *Log) checkEntries(s *segment, h batchHeader, batch []byte) error {
 func (l *Log) checkNoLaterBatch(s *segment, b []byte) error {
 	for ; len(b) > 0; b = b[sectorSize:] {
 		if h, err := parseHeader(b); err == nil && h.Owner == l.owner {
-			return s.corruptBatchError(errors.New("is missing, and later ones are there"))
+			return s.corruptBatchError(errors.New("is missing, but later batches exist"))
 		}
 	}
 	return nil

@@ -53,11 +53,11 @@ func (u Upgrade) Message(current uint32) string {
 	case u.Level == 0:
 		return ""
 	case len(u.Unsupported) > 0:
-		return fmt.Sprintf("feature level %d: level %d starts a day after all sidecars know it. Upgrade %s", current, u.Level,
-			strings.Join(u.Unsupported, ", "))
+		return fmt.Sprintf("feature level %d: level %d will be enabled a day after all sidecars support it. Upgrade %s",
+			current, u.Level, strings.Join(u.Unsupported, ", "))
 	}
-	return fmt.Sprintf("feature level %d: level %d starts in %.1f hours. Until then, you can go back to the release before", current,
-		u.Level, u.Remaining().Hours())
+	return fmt.Sprintf("feature level %d: level %d will be enabled in %.1f hours. "+
+		"Until then, you can roll back to the previous release", current, u.Level, u.Remaining().Hours())
 }
 
 // Truncated returns u with SupportedFor rounded down. It is used for the cluster view, which is sent to all nodes

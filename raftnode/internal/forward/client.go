@@ -220,16 +220,16 @@ func (c *Client) RecordRejection(id string, err error) {
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
 	if !ok || helloErr.Code == peer.CodeWrongTarget || helloErr.Code == peer.CodeNotServed ||
 		helloErr.Code == peer.CodeNotBootstrapped || helloErr.Code == peer.CodeClusterName && helloErr.Peer.NodeID != id {
-		c.cfg.Log.Debug("cannot reach the Raft leader", "leader", c.cfg.Peers.NameOf(id), "err", err)
+		c.cfg.Log.Debug("failed to reach Raft leader", "leader", c.cfg.Peers.NameOf(id), "err", err)
 		return
 	}
 	if old := c.rejection.Swap(helloErr); old == nil || old.Error() != helloErr.Error() {
-		c.cfg.Log.Error("the group refuses this node", "peer", c.cfg.Peers.NameOf(id), "err", helloErr)
+		c.cfg.Log.Error("cluster rejected this node", "peer", c.cfg.Peers.NameOf(id), "err", helloErr)
 	}
 }
 
 // errSuperseded is the reason for closing a connection that is no longer needed.
-var errSuperseded = errors.New("there is another Raft leader, or a better way to it")
+var errSuperseded = errors.New("the Raft leader changed, or a better route to it is available")
 
 // closeConn closes the current connection, if any, and fails its pending requests.
 func (c *Client) closeConn() {

@@ -83,7 +83,7 @@ func errorFromFrame(kind byte, payload []byte) error {
 	case frameNotApplied:
 		return RejectedError(payload)
 	}
-	return fmt.Errorf("the Raft leader could not tell: %s", payload)
+	return fmt.Errorf("the Raft leader reported an unknown outcome: %s", payload)
 }
 
 // errTooSlow means that a peer does not read fast enough.

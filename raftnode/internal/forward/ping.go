@@ -161,7 +161,7 @@ func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string,
 	table := c.cfg.Peers
 	var p pong
 	if err := json.Unmarshal(payload, &p); err != nil {
-		c.cfg.Log.Warn("the Raft leader's answer to a ping cannot be read; are the releases too far apart?", "err", err)
+		c.cfg.Log.Warn("failed to decode ping response from Raft leader", "err", err, "hint", "the releases may be too far apart")
 		return
 	}
 	if p.Dissolved != "" {

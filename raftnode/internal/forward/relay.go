@@ -121,6 +121,6 @@ func (c *Client) Relay(conn net.Conn, from peer.Hello) {
 		return err == nil && own.Via == "" && own.leader == target
 	})
 	if err != nil {
-		c.cfg.Log.Debug("could not connect another sidecar to the Raft leader", "sidecar", from.Name, "err", err)
+		c.cfg.Log.Debug("failed to relay sidecar to Raft leader", "sidecar", from.Name, "err", err)
 	}
 }

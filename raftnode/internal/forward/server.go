@@ -195,8 +195,8 @@ func (s *Server) Admit(h peer.Hello) (peer.Code, string) {
 	table := s.Peers
 	view := table.View()
 	if level := s.Replica.Level(); lease.Level(h.Meta.FeatureLevel) < level {
-		return peer.CodeVersion, "the group uses features of sidelock " + level.Release() +
-			", which this sidecar does not know: upgrade it"
+		return peer.CodeVersion, "the cluster uses features of sidelock " + level.Release() +
+			", which this sidecar does not support; upgrade it"
 	}
 	if !s.Replica.IsRaftLeader() || view == nil || table.Get(h.NodeID).Conn.Open > 0 {
 		return "", ""
@@ -204,12 +204,12 @@ func (s *Server) Admit(h peer.Hello) (peer.Code, string) {
 	for _, other := range view.Nodes {
 		if other.Name == h.Name && other.ID != h.NodeID && !table.IsUnreachable(table.SinceContact(other, true)) {
 			return peer.CodeNameInUse, "the name " + h.Name + " is in use by node " + other.ID + " at " + other.Address +
-				", which is alive: give each sidecar its own --node; if that one is gone, this one is taken in a moment"
+				", which is alive; give each sidecar its own --node. If that node is gone, this one will be admitted shortly"
 		}
 	}
 	if isFull(table, view, h.NodeID) {
-		return peer.CodeClusterFull, fmt.Sprintf("the group has its limit of %d sidecars: stop some, let applications share one, "+
-			"or start another group", MaxNodes)
+		return peer.CodeClusterFull, fmt.Sprintf("the cluster has reached its limit of %d sidecars; stop some, "+
+			"let applications share one, or start another cluster", MaxNodes)
 	}
 	return "", ""
 }

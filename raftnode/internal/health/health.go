@@ -78,55 +78,59 @@ func Evaluate(in Input) Report {
 	case in.WaitReason != "":
 		r.Message = "starting: " + in.WaitReason
 	case in.Draining:
-		r.Message = "stopping: this sidecar takes no new requests"
+		r.Message = "stopping: this node is not accepting new requests"
 	case in.LeaderInitError != "":
-		r.Message = "stopped: this sidecar was elected Raft leader and cannot serve: " + in.LeaderInitError
+		r.Message = "stopped: this node was elected Raft leader but cannot serve: " + in.LeaderInitError
 	case in.Rejection != "":
-		r.Message = "stopped: the group refuses this sidecar: " + in.Rejection
+		r.Message = "stopped: the cluster rejects this node: " + in.Rejection
 	case s.voters == 0: // a proxy learns the voters from the Raft leader
-		r.Message = "starting: this sidecar has found its group, and has not heard from a Raft leader yet"
-		r.Causes = append(r.Causes, "if this lasts, run `sidelock status` on a voter")
+		r.Message = "starting: this node has discovered its cluster and is waiting for a Raft leader"
+		r.Causes = append(r.Causes, "if this persists, run `sidelock status` on a voter")
 	case s.tolerance < 0 && s.healthyVoters+len(s.foreignVoters) >= s.quorum:
-		r.Message = fmt.Sprintf("stopped: %s in another group", namesRun(s.foreignVoters))
+		r.Message = fmt.Sprintf("stopped: %s in another cluster", namesRun(s.foreignVoters))
 	case s.tolerance < 0 && s.healthyVoters+s.rejectingVoters >= s.quorum:
-		r.Message = "stopped: the other voters run, and refuse this sidecar"
+		r.Message = "stopped: the other voters are running but reject this node"
 	case s.tolerance < 0 && in.JustStarted:
-		r.Message = fmt.Sprintf("starting: %d of %s can be reached so far", s.healthyVoters, plural(s.voters, "voter"))
+		r.Message = fmt.Sprintf("starting: %d of %s reachable so far", s.healthyVoters, plural(s.voters, "voter"))
 	case s.tolerance < 0 && s.voters-len(s.votersWithLostData) < s.quorum:
-		r.Message = fmt.Sprintf("stopped: %s lost %s data, and with it the majority", namesHave(s.votersWithLostData), possessive(s.votersWithLostData))
+		r.Message = fmt.Sprintf("stopped: %s lost %s data, so quorum is lost", namesHave(s.votersWithLostData),
+			possessive(s.votersWithLostData))
 		r.Causes = slices.Insert(r.Causes, 0, remountAdvice(s.votersWithLostData), recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a spare"), cmp.Or(in.DataDir, "DIR")))
 	case s.tolerance < 0 && s.healthyVoters+s.laggingVoters >= s.quorum:
-		r.Message = fmt.Sprintf("stopped: the log reaches %d of %s, and %d are needed", s.healthyVoters, plural(s.voters, "voter"), s.quorum)
+		r.Message = fmt.Sprintf("stopped: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
+			plural(s.voters, "voter"), s.quorum)
 	case s.tolerance < 0:
-		r.Message = fmt.Sprintf("stopped: %d of %s can be reached, and %d are needed", s.healthyVoters, plural(s.voters, "voter"), s.quorum)
+		r.Message = fmt.Sprintf("stopped: %d of %s reachable; quorum requires %d", s.healthyVoters,
+			plural(s.voters, "voter"), s.quorum)
 	case in.Leader == "":
-		r.Message = "interrupted: the voters have no Raft leader"
-		r.Causes = append(r.Causes, "an election takes a second or two: ask again")
+		r.Message = "interrupted: the cluster has no Raft leader"
+		r.Causes = append(r.Causes, "an election takes a second or two; retry shortly")
 	case !in.LeaderReachable:
-		r.Message = fmt.Sprintf("interrupted: this sidecar does not reach the Raft leader, %s", in.Leader)
-		r.Causes = append(r.Causes, "check the network between the two, and the peer ports")
+		r.Message = fmt.Sprintf("interrupted: this node cannot reach the Raft leader, %s", in.Leader)
+		r.Causes = append(r.Causes, "check the network between the two nodes and that their peer ports are open")
 	case in.CommitWait > slowCommitThreshold:
-		r.Message = "interrupted: this sidecar, the Raft leader, cannot write to the log of the group"
-		r.Causes = append(r.Causes, fmt.Sprintf("an entry has waited for %s: check the network between the voters, above all its "+
-			"MTU, and their disks", in.CommitWait.Round(time.Second)))
+		r.Message = "interrupted: this node is the Raft leader but cannot commit log entries"
+		r.Causes = append(r.Causes, fmt.Sprintf("an entry has been uncommitted for %s; check the voters' disks and the network "+
+			"between them, especially its MTU", in.CommitWait.Round(time.Second)))
 	case !in.CaughtUp:
-		r.Message = "starting: this sidecar has not caught up with its group yet"
+		r.Message = "starting: this node has not caught up with the cluster yet"
 	case in.LimitReached != "":
-		r.State, r.Message = Full, "full: new locks are refused, and held ones can be renewed"
-		r.Causes = slices.Insert(r.Causes, 0, "the group has its limit of "+in.LimitReached+": `sidelock locks` shows who holds many. "+
-			"Release those that nobody uses (`sidelock release --help`), or raise the limit (`sidelock limits --help`)")
+		r.State, r.Message = Full, "full: new locks are rejected; held locks can still be renewed"
+		r.Causes = slices.Insert(r.Causes, 0, "the cluster has reached its limit of "+in.LimitReached+"; `sidelock locks` shows "+
+			"who holds the most. Release unused locks (`sidelock release --help`) or raise the limit (`sidelock limits --help`)")
 	case len(s.foreignAddrs) > 0:
-		r.State, r.Available, r.Message = Degraded, true, "at risk: another group grants the same locks"
+		r.State, r.Available, r.Message = Degraded, true, "at risk: split brain: another cluster grants the same locks"
 	case atRisk:
-		r.State, r.Available, r.Message = Degraded, true, "at risk: if one more voter is lost, the group stops"
+		r.State, r.Available, r.Message = Degraded, true, "at risk: one more voter failure will cause quorum loss"
 		r.Causes = append(r.Causes, s.missingVoterAdvice(in)...)
 	case s.hasAlarm:
-		r.State, r.Available, r.Message = Degraded, true, "at risk: locks are granted, and a sidecar needs an operator"
+		r.State, r.Available, r.Message = Degraded, true, "at risk: locks are available, but a node needs attention"
 	default:
 		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance()
 		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterPeriod && in.BootstrapExpect > 1 && len(r.Causes) == 0 { // the note would distract from a fault
-			r.Notes = append(r.Notes, fmt.Sprintf("this group was formed %s ago, and knows no older locks. If there was a group "+
-				"before it, check that the data disks are mounted: its locks may still be in use", in.SinceBootstrap.Round(time.Second)))
+			r.Notes = append(r.Notes, fmt.Sprintf("this cluster was bootstrapped %s ago and has no earlier locks. If it replaced "+
+				"a previous cluster, check that the data disks are mounted, because the old locks may still be in use",
+				in.SinceBootstrap.Round(time.Second)))
 		}
 	}
 	return r
@@ -140,17 +144,17 @@ const (
 // remountAdvice describes how to get back data that only appears to be lost: an empty data directory may be the mount
 // point of an unmounted disk.
 func remountAdvice(lost []string) string {
-	return "is the data disk mounted on " + joinNames(lost) + "? If not: stop the sidecar there, mount the disk, and start the " +
-		"sidecar again. Nothing is lost then"
+	return "is the data disk mounted on " + joinNames(lost) + "? If not, stop the node, mount the disk, and restart the " +
+		"node; no data will be lost"
 }
 
 // recoveryAdvice lists the steps to recover the cluster from the data of the members named in sources. dir is this
 // node's data directory, which is usually the same path on all nodes.
 func recoveryAdvice(sources, dir string) string {
-	return "only if the disks are destroyed: `sidelock recover` continues with the data of " + sources + ": (1) stop all " +
-		"sidecars; (2) compare the data that is left with `sidelock recover --show --data-dir " + dir + "`; (3) on the machine with " +
-		"the highest term, then index, run `sidelock recover --data-dir " + dir + "` and start its sidecar; (4) move the data " +
-		"directories of all others away, and start them with --cluster-state existing"
+	return "only if the disks are permanently lost, use `sidelock recover` with the data of " + sources + ": (1) stop all " +
+		"nodes; (2) compare the remaining data using `sidelock recover --show --data-dir " + dir + "`; (3) on the machine with " +
+		"the highest term, then index, run `sidelock recover --data-dir " + dir + "` and start that node; (4) move the data " +
+		"directories of all other nodes away and start them with --cluster-state existing"
 }
 
 // Text returns the message followed by the causes.

@@ -77,10 +77,10 @@ func (s *memberSummary) promotionPending(in Input) bool {
 func (s *memberSummary) missingVoterAdvice(in Input) []string {
 	switch {
 	case s.promotionPending(in):
-		return []string{"a spare becomes a voter in a few seconds: wait"}
+		return []string{"a spare will be promoted to voter in a few seconds; no action is needed"}
 	case s.voters < min(in.MaxVoters, in.BootstrapExpect):
-		return []string{fmt.Sprintf("the group has %s, and had %d: start the missing sidecars, or add others. Each votes "+
-			"after a few seconds", plural(s.voters, "voter"), min(in.MaxVoters, in.BootstrapExpect))}
+		return []string{fmt.Sprintf("the cluster has %s, down from %d; start the missing nodes or add new ones, which are "+
+			"promoted to voter after a few seconds", plural(s.voters, "voter"), min(in.MaxVoters, in.BootstrapExpect))}
 	}
 	return nil
 }
@@ -94,22 +94,22 @@ func (s *memberSummary) causes(leader string, justStarted bool) []string {
 	}
 	for _, m := range s.members {
 		if m.Via != "" {
-			causes = append(causes, fmt.Sprintf("%s reaches the Raft leader only through %s: mend the network between %s and %s", m.Name,
+			causes = append(causes, fmt.Sprintf("%s reaches the Raft leader only through %s; fix the network between %s and %s", m.Name,
 				m.Via, m.Name, cmp.Or(leader, "the leader")))
 		}
 	}
 	for _, m := range s.members {
 		if m.Flaps > 0 && leader != "" {
-			causes = append(causes, fmt.Sprintf("%s was lost %d times within 15 minutes: mend the network between %s and %s, or give "+
-				"its machine more CPU time", m.Name, m.Flaps, m.Name, leader))
+			causes = append(causes, fmt.Sprintf("%s was lost %d times in the last 15 minutes; fix the network between %s and %s, "+
+				"or give its machine more CPU time", m.Name, m.Flaps, m.Name, leader))
 		}
 	}
 	if len(s.votersWithLostData) > 0 && s.tolerance >= 0 {
 		causes = append(causes, namesHave(s.votersWithLostData)+" lost "+possessive(s.votersWithLostData)+
-			" data: the group replaces the old vote. If the sidecar does not run, start it")
+			" data; the cluster will replace the old voter. Start the node if it is not running")
 	}
 	if len(s.foreignVoters) > 0 && len(s.foreignAddrs) == 0 {
-		causes = append(causes, namesRun(s.foreignVoters)+" in another group: "+s.rejoinAdvice())
+		causes = append(causes, namesRun(s.foreignVoters)+" in another cluster; "+s.rejoinAdvice())
 	}
 	if advice := s.credentialAdvice(); advice != "" {
 		causes = append(causes, advice)
@@ -129,9 +129,9 @@ func (s *memberSummary) causes(leader string, justStarted bool) []string {
 		return causes
 	}
 	if len(unreachable) == 1 {
-		causes = append(causes, unreachable[0]+" is unreachable: check whether it runs and the peer ports are open")
+		causes = append(causes, unreachable[0]+" is unreachable; check that it is running and the peer ports are open")
 	} else if len(unreachable) > 1 {
-		causes = append(causes, joinNames(unreachable)+" are unreachable: check whether they run and the peer ports are open")
+		causes = append(causes, joinNames(unreachable)+" are unreachable; check that they are running and the peer ports are open")
 	}
 	return causes
 }
@@ -154,23 +154,23 @@ func (s *memberSummary) credentialAdvice() string {
 	case len(untrusted) == 0:
 		return ""
 	case s.tolerance >= 0:
-		return "most voters have the secret or CA of this sidecar: copy it from here to " + joinNames(untrusted)
+		return "most voters use the same secret or CA as this node; copy it from here to " + joinNames(untrusted)
 	}
 	for _, names := range byIssuer {
 		if len(names) >= s.quorum {
-			return joinNames(names) + " have the same secret or CA, and this sidecar another: copy it from there to this machine"
+			return joinNames(names) + " share a secret or CA that differs from this node's; copy it from there to this machine"
 		}
 	}
-	return "not known here: which sidecar has the wrong secret or CA. Give all the same, from one of them"
+	return "cannot determine which node has the wrong secret or CA; copy it from one node to all the others"
 }
 
 // rejoinAdvice describes how to bring the nodes of two clusters back into one.
 func (s *memberSummary) rejoinAdvice() string {
-	const join = "to join %s one, stop %s sidecar, move its data directory away and start it again"
+	const join = "to join %s cluster, stop %s node, move its data directory away, and restart it"
 	if s.tolerance >= 0 {
 		return fmt.Sprintf(join, "this", "that")
 	}
-	return fmt.Sprintf(join, "that", "this") + ". Do not run `sidelock recover`: two groups would grant the same locks"
+	return fmt.Sprintf(join, "that", "this") + ". Do not run `sidelock recover`: two clusters would grant the same locks"
 }
 
 // splitBrainCauses describes how to resolve a split brain, in which another cluster grants the same locks. Both
@@ -185,14 +185,14 @@ func (s *memberSummary) splitBrainCauses() (causes []string) {
 		}
 		known[r.Cluster] = true
 		s.foreignAddrs = append(s.foreignAddrs, r.Address)
-		toAbandon, join := "the smaller one, that of "+r.Name, "to this group"
+		toAbandon, join := "the smaller cluster, which contains "+r.Name, "pointing to this cluster"
 		if r.Size > len(members) {
-			toAbandon, join = "the smaller one, that of "+joinNames(members), r.Address
+			toAbandon, join = "the smaller cluster, which contains "+joinNames(members), r.Address
 		} else if r.Size == len(members) {
-			toAbandon, join = "the one with fewer locks (`sidelock locks`)", "to the other"
+			toAbandon, join = "the cluster with fewer locks (`sidelock locks`)", "pointing to the other cluster"
 		}
-		causes = append(causes, fmt.Sprintf("%s at %s is in another group. Give up %s: stop its sidecars, move their data "+
-			"directories away, and start them again with --join %s. If both are meant to be, give each its own --cluster-name",
+		causes = append(causes, fmt.Sprintf("%s at %s is in another cluster. Abandon %s: stop its nodes, move their data "+
+			"directories away, and restart them with --join %s. If both clusters are intended, give each its own --cluster-name",
 			r.Name, r.Address, toAbandon, join))
 	}
 	return causes
@@ -210,19 +210,19 @@ func (m MemberStatus) outageCause(leader string) string {
 	case m.Healthy || m.Via != "":
 		return ""
 	case m.Health == peers.Lagging:
-		return fmt.Sprintf("%[1]s responds but lags behind the log: wait if it has just started. Otherwise check its CPU, and the "+
-			"network between %[1]s and %[2]s, which may be too slow or lose large packets", m.Name, cmp.Or(leader, "the leader"))
+		return fmt.Sprintf("%[1]s responds but lags behind the log: wait if it has just started. Otherwise check its CPU and the "+
+			"network between %[1]s and %[2]s, which may be too slow or drop large packets", m.Name, cmp.Or(leader, "the leader"))
 	case m.Unresponsive && m.SeenByAny:
-		return m.Name + " answers others, and not this sidecar: mend the network between the two"
+		return m.Name + " responds to other nodes but not to this one; fix the network between the two"
 	case m.Unresponsive && !m.Connected:
-		return m.Name + " takes connections and does not answer: it is paused (`kill -CONT PID`) or hangs (restart it)"
+		return m.Name + " accepts connections but does not respond: it is paused (`kill -CONT PID`) or hung (restart it)"
 	case m.Rejection != "":
-		return m.Name + " runs, and it and this sidecar refuse each other: " + m.Rejection
+		return m.Name + " is running, but the peer handshake with this node was rejected: " + m.Rejection
 	case m.Failure != "":
-		return m.Name + " had to stop: " + m.Failure
+		return m.Name + " stopped with a fatal error: " + m.Failure
 	case m.Connected && m.Role != peers.Proxy:
-		return m.Name + " runs, and the Raft leader gets no answer at its peer port: wait if it has just started. Otherwise open " +
-			"the port in the firewall, correct --peer-advertise there, or restart it if it has a new address"
+		return m.Name + " is running, but the Raft leader gets no response on its peer port; wait if it has just started. " +
+			"Otherwise open the port in the firewall, correct its --peer-advertise, or restart it if it has a new address"
 	}
 	return ""
 }
@@ -233,7 +233,8 @@ func (s *memberSummary) notes(atRisk bool) []string {
 	for _, name := range s.names(func(m MemberStatus) bool {
 		return !m.Healthy && m.Stopped && !m.DataLost && m.outageCause("") == ""
 	}) {
-		notes = append(notes, name+" was stopped in order: start it again, or `sidelock remove "+name+"` if it has gone for good")
+		notes = append(notes, name+" was shut down gracefully; restart it, or run `sidelock remove "+name+
+			"` to remove it permanently")
 	}
 	for _, m := range s.members {
 		if m.Warning != "" && m.Healthy {
@@ -243,12 +244,12 @@ func (s *memberSummary) notes(atRisk bool) []string {
 	for _, m := range s.members {
 		if from := s.unableToDial(m); len(from) > 0 {
 			_, port, _ := net.SplitHostPort(m.Address)
-			notes = append(notes, fmt.Sprintf("%s takes no new connections from %s: open port %s in its firewall, correct "+
-				"--peer-advertise there, or restart it if it has a new address", m.Name, joinNames(from), port))
+			notes = append(notes, fmt.Sprintf("%s is not accepting new connections from %s; open port %s in its firewall, correct "+
+				"its --peer-advertise, or restart it if it has a new address", m.Name, joinNames(from), port))
 		}
 	}
 	if s.voters == 2 && s.tolerance == 0 && !atRisk {
-		notes = append(notes, "if one of the two voters is lost, the group stops: with a third one it would go on")
+		notes = append(notes, "losing either of the two voters will cause quorum loss; add a third voter to tolerate a failure")
 	}
 	return notes
 }
@@ -274,7 +275,7 @@ func (s *memberSummary) names(match func(MemberStatus) bool) (names []string) {
 // describeTolerance describes the number of nodes in each role and how many voter failures the cluster tolerates.
 func (s *memberSummary) describeTolerance() string {
 	if len(s.members) == 1 {
-		return "a group of one, which shares locks with no other sidecar and survives no loss"
+		return "single-node cluster; shares locks with no other node and has no fault tolerance"
 	}
 	proxies := len(s.names(func(m MemberStatus) bool { return m.Role == peers.Proxy }))
 	msg := plural(s.voters, "voter")
@@ -290,7 +291,7 @@ func (s *memberSummary) describeTolerance() string {
 		msg += ", " + plural(proxies, "agent")
 	}
 	if s.tolerance == 0 {
-		return msg + "; survives no loss"
+		return msg + "; no fault tolerance"
 	}
 	return msg + "; survives the loss of " + plural(s.tolerance, "voter")
 }
@@ -304,9 +305,9 @@ func plural(n int, noun string) string {
 
 func namesRun(names []string) string {
 	if len(names) == 1 {
-		return names[0] + " runs"
+		return names[0] + " is running"
 	}
-	return joinNames(names) + " run"
+	return joinNames(names) + " are running"
 }
 
 func namesHave(names []string) string {

@@ -55,19 +55,19 @@ func (s bootstrapStore) SaveJoined(p bootstrap.Promise) error {
 	logs, stable, _ := s.Dir.RaftStores()
 	last, err := logs.LastIndex()
 	if err != nil {
-		return fmt.Errorf("look into the log: %w", err)
+		return fmt.Errorf("read last log index: %w", err)
 	}
 	first := initialConfiguration(p)
 	if last == 0 && replica.Contains(first, raft.ServerID(s.Self.ID)) {
 		// A node that previously belonged to a cluster but has no log keeps its higher term.
 		if term, err := stable.GetUint64([]byte(raftTermKey)); err != nil || term == 0 {
 			if err := errors.Join(err, stable.SetUint64([]byte(raftTermKey), 1)); err != nil {
-				return fmt.Errorf("write raft's first term: %w", err)
+				return fmt.Errorf("write initial Raft term: %w", err)
 			}
 		}
 		entry := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(first)}
 		if err := logs.StoreLog(entry); err != nil {
-			return fmt.Errorf("write raft's first configuration: %w", err)
+			return fmt.Errorf("write initial Raft configuration: %w", err)
 		}
 	}
 	if err := s.Dir.SetJoined(p.ClusterID()); err != nil {

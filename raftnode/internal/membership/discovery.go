@@ -174,7 +174,7 @@ func (d *discovery) addresses(ctx context.Context, leaderless bool, foreignAddrs
 	addrs = append(addrs, foreignAddrs...)
 	if err := errors.Join(errs...); err != nil && err.Error() != d.lastLookupErr && ctx.Err() == nil {
 		d.lastLookupErr = err.Error()
-		d.Log.Warn("not all of --join can be looked up; going on with what is known", "err", err)
+		d.Log.Warn("failed to resolve some --join addresses; continuing with known addresses", "err", err)
 	}
 	members := d.Peers.MemberAddresses()
 	if len(members) == 0 {

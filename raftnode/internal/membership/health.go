@@ -137,13 +137,13 @@ func (r *reconciler) logStatusChange(id string, v peers.HealthStatus) {
 	log := r.Log.With("id", id, "name", r.Peers.NameOf(id))
 	switch {
 	case v == peers.Unreachable:
-		log.Warn("a member of the group does not answer")
+		log.Warn("member is unreachable")
 	case v == peers.Lagging && r.Peers.Get(id).Conn.Log.Replaying:
 		log.Info("member is replaying its log")
 	case v == peers.Lagging:
 		log.Warn("member is reachable but has not received or applied recent log entries")
 	default:
-		log.Info("the member is healthy again")
+		log.Info("member is healthy again")
 	}
 }
 

@@ -62,7 +62,7 @@ func (c *Config) stopIfRolledBack(err error) bool {
 		c.Port.IsFromClone(helloErr.Peer) {
 		return false
 	}
-	c.Stop(StaleError{fmt.Errorf("the peers of this node refuse it: %s", helloErr.Message)})
+	c.Stop(StaleError{fmt.Errorf("this node was rejected by its peers: %s", helloErr.Message)})
 	return true
 }
 

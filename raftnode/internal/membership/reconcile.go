@@ -82,7 +82,7 @@ func (r *reconciler) reconcile(ctx context.Context) bool {
 		}
 	}
 	if step.Transfer {
-		r.Log.Info("transferring Raft leadership, because this node will stop voting")
+		r.Log.Info("transferring Raft leadership because this node will stop voting")
 		r.Replica.TransferLeadership(ctx)
 	}
 	return false
@@ -141,10 +141,10 @@ func (r *reconciler) raiseLevel(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.Port.WithRTT(configChangeTimeout))
 	defer cancel()
 	if err := r.term.RaiseFeatureLevel(ctx, lease.Level(r.upgrade.Level)); err != nil {
-		r.Log.Warn("raising the feature level failed; trying again", "err", err)
+		r.Log.Warn("failed to raise feature level; retrying", "err", err)
 		return
 	}
-	r.Log.Info("raised the feature level: earlier releases can no longer read the data of this group",
+	r.Log.Info("raised feature level; earlier releases can no longer read this cluster's data",
 		"level", r.upgrade.Level, "release", lease.Level(r.upgrade.Level).Release())
 }
 
@@ -199,17 +199,17 @@ func (r *reconciler) apply(ctx context.Context, c raft.Configuration, index uint
 	}
 	log := r.Log.With("change", next.Kind, "id", next.ID, "name", r.Peers.NameOf(string(next.ID)))
 	if !r.hasQuorumAfter(next, c.Servers) {
-		log.Debug("postponing a membership change: too few of the resulting voters answer")
+		log.Debug("postponing membership change; no quorum of the resulting voters is reachable")
 		return false
 	}
 	if next.Kind == "added" && !r.mayJoin(string(next.ID)) {
 		return false
 	}
-	log.Info("changing the members")
+	log.Info("changing cluster membership")
 	ctx, cancel := context.WithTimeout(ctx, r.Port.WithRTT(configChangeTimeout))
 	defer cancel()
 	if err := r.term.ChangeConfig(ctx, next, index); err != nil {
-		log.Warn("the change of the members failed; trying again", "err", err)
+		log.Warn("failed to change cluster membership; retrying", "err", err)
 		return false
 	}
 	r.OnConfigChange(next.Kind)
@@ -246,8 +246,8 @@ func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	}
 	last := r.failedDials[id].backoff
 	if last == 0 && ctx.Err() == nil {
-		r.Log.Warn("a sidecar cannot become a member, because this Raft leader does not reach its peer port; "+
-			"it stays an agent", "id", id, "name", to.Name, "addr", to.Address, "answered", a.Hello.NodeID, "err", a.Err)
+		r.Log.Warn("failed to reach peer port of prospective member; it remains an agent",
+			"id", id, "name", to.Name, "addr", to.Address, "answered", a.Hello.NodeID, "err", a.Err)
 	}
 	r.failedDials[id] = failedDial{time.Now(), min(max(minDialBackoff, 2*last), maxDialBackoff)}
 	return false

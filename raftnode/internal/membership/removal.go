@@ -25,7 +25,7 @@ func (g *Manager) Leave(ctx context.Context) error {
 	g.Forwarder.PingNow()
 	start := time.Now()
 	if err := Poll(ctx, func() bool { return g.mayStop(start) }); err != nil {
-		return fmt.Errorf("leave the group: %w; the others will remove this node when it has been gone for a while", err)
+		return fmt.Errorf("leave cluster: %w; the cluster will remove this node after it has been unreachable for a while", err)
 	}
 	return nil
 }
@@ -144,10 +144,10 @@ func (g *Manager) Remove(ctx context.Context, id string) error {
 		}
 		if maybeApplied {
 			return &replica.Error{Code: replica.OutcomeUnknown,
-				Detail: "the member may or may not have been removed; see GET /v1/cluster, and repeat the call", Err: err}
+				Detail: "the member may or may not have been removed; check GET /v1/cluster and retry", Err: err}
 		}
 		return &replica.Error{Code: replica.NoLeader,
-			Detail: "no Raft leader could be reached in time; see GET /v1/cluster", Err: err}
+			Detail: "timed out trying to reach the Raft leader; see GET /v1/cluster", Err: err}
 	}
 }
 

@@ -29,13 +29,13 @@ func (g *Manager) Run(ctx context.Context) {
 			former = g.Self.Cluster()
 		}
 		if err == nil && ctx.Err() == nil {
-			g.Log.Warn("the group of this agent is gone for good; looking for another, or founding one", "cluster", former)
+			g.Log.Warn("cluster is permanently gone; discovering or bootstrapping a new one", "cluster", former)
 			g.Self.Joined.Store(false)
 			g.switchCluster("")
 			err = g.bootstrapper.Retract()
 		}
 		if err != nil && ctx.Err() == nil {
-			g.Stop(fmt.Errorf("join the group: %w", err))
+			g.Stop(fmt.Errorf("join cluster: %w", err))
 			return
 		}
 	}
@@ -89,13 +89,13 @@ func (g *Manager) join(ctx context.Context) error {
 // awaitAdmission waits until the leader of a cluster lists this node, and then persists that the node has joined. It
 // gives up if the cluster is dissolved, or after splitbrain.AdmissionTimeout.
 func (g *Manager) awaitAdmission(ctx context.Context, cluster bootstrap.Result) (admitted bool, err error) {
-	g.Log.Info("asking to be taken in by a group", "cluster", cluster.ClusterID, "at", cluster.Address)
+	g.Log.Info("requesting to join cluster", "cluster", cluster.ClusterID, "at", cluster.Address)
 	ctx, cancel := context.WithTimeout(ctx, splitbrain.AdmissionTimeout)
 	defer cancel()
 	for ctx.Err() == nil && !g.Peers.IsDissolved() {
 		changed := g.Peers.LeaderChange.Wait()
 		if v := g.Peers.View(); v != nil { // may come from a cluster that replaced the one we asked to join
-			g.Log.Info("taken in by the group", "cluster", v.Cluster)
+			g.Log.Info("admitted to cluster", "cluster", v.Cluster)
 			if err := g.Dir.SetJoined(v.Cluster); err != nil {
 				return false, err
 			}
@@ -193,13 +193,14 @@ func (g *Manager) syncRole(ctx context.Context) error {
 		if err := g.Dir.UpdateMembership(func(m *store.Membership) { m.Removed = false }); err != nil {
 			return err
 		}
-		g.Log.Info("this node is to be a member of the group")
+		g.Log.Info("becoming a cluster member")
 		return g.Replica.Start(ctx)
 	case !listed && m != nil && g.wasRemoved(m, view):
 		if g.Dir.CheckPresent() != nil {
-			return fmt.Errorf("the data directory %s was deleted, and the group continues without this node: started again, it joins as a new member", g.Dir.Path())
+			return fmt.Errorf("the data directory %s was deleted and the cluster has removed this node; "+
+				"restart it to join as a new member", g.Dir.Path())
 		}
-		g.Log.Info("this node is no longer a member of the group; it goes on as an agent")
+		g.Log.Info("no longer a cluster member; continuing as an agent")
 		if err := g.Replica.Stop(ctx.Err() != nil); err != nil {
 			return err
 		}
@@ -253,10 +254,10 @@ func (g *Manager) handleReplacement(r replacement) {
 		g.Stop(g.splitBrainError(splitbrain.Replacement, by))
 		return
 	}
-	g.Log.Error("the group of this agent was replaced by another; it turns to that one, and all that was held through it is lost",
+	g.Log.Error("cluster was replaced; joining the new cluster and dropping all locks held through this node",
 		"cluster", r.cluster, "by", by.ClusterID)
 	if err := g.Dir.SwitchCluster(by.ClusterID, by.Ancestors); err != nil {
-		g.Stop(fmt.Errorf("turn to the cluster that replaced this one: %w", err))
+		g.Stop(fmt.Errorf("switch to replacement cluster: %w", err))
 		return
 	}
 	g.bootstrapper.MarkJoined(by.ClusterID)

@@ -90,9 +90,9 @@ func (d *discovery) handleForeignCluster(ctx context.Context, o foreignCluster, 
 		if v == splitbrain.Unrelated {
 			level = slog.LevelWarn
 		}
-		if text := relationWarnings[v]; text != "" && v != f.Previous {
-			d.Log.Log(ctx, level, text, "addrs", o.addrs, "its_cluster", o.ClusterID, "own_cluster", own.ClusterID,
-				"its_node", o.NodeID, "its_name", o.Name, "its_address", o.Address)
+		if w, ok := relationWarnings[v]; ok && v != f.Previous {
+			d.Log.Log(ctx, level, w.message, "addrs", o.addrs, "its_cluster", o.ClusterID, "own_cluster", own.ClusterID,
+				"its_node", o.NodeID, "its_name", o.Name, "its_address", o.Address, "hint", w.hint)
 		}
 	}
 	return v
@@ -109,12 +109,18 @@ func (d *discovery) recordConflict(o foreignCluster, v splitbrain.Relation) {
 	d.conflict.Size, d.conflictAt = o.size, time.Now()
 }
 
-// relationWarnings holds the message to log when the relation to a foreign cluster changes.
-var relationWarnings = map[splitbrain.Relation]string{
-	splitbrain.Unrelated:           "an address leads to another cluster: correct --join there or here, or there are two groups where one is meant",
-	splitbrain.Clone:               "this group has met a copy of itself, which grants the same locks; the copy began later, and ends",
-	splitbrain.RecoveredFromCopy:   "another group was recovered from a copy of a data directory of this one, and grants the same locks: stop it and move its directories away",
-	splitbrain.PossibleReplacement: "no member of this agent's group answers, but another group does. If that is the new one of this deployment, restart this sidecar without its data directory. With the same --cluster-name on both, agents turn to the new group by themselves",
+// relationWarnings holds the message and hint to log when the relation to a foreign cluster changes.
+var relationWarnings = map[splitbrain.Relation]struct{ message, hint string }{
+	splitbrain.Unrelated: {"peer address belongs to another cluster",
+		"correct --join on this node or that one; if both should be in one cluster, this is a split brain"},
+	splitbrain.Clone: {"detected a copy of this cluster that grants the same locks",
+		"the copy started later and will shut down"},
+	splitbrain.RecoveredFromCopy: {
+		"another cluster was recovered from a copy of a member's data directory and grants the same locks",
+		"stop that cluster and move its data directories away"},
+	splitbrain.PossibleReplacement: {"all members of this agent's cluster are unreachable, but another cluster responds",
+		"if that is this deployment's new cluster, restart this sidecar without its data directory; " +
+			"agents switch automatically if both clusters have the same --cluster-name"},
 }
 
 // probeRecoverySource looks for the node whose data directory was used for a recovery. It searches the cluster that
@@ -210,17 +216,17 @@ func (c *Config) splitBrainError(v splitbrain.Relation, by peer.Hello) error {
 		_ = c.Dir.UpdateMembership(func(m *store.Membership) { m.CloneOf = &original })
 		return NewCopyError(dir, node)
 	case splitbrain.Conflicting:
-		return StaleError{fmt.Errorf("the data directory %s was recovered, but another group, cluster %s, has a Raft leader and grants the same locks (so says node %s). Move the data directory away and start again: this node then joins that group as a new member. To continue with this directory instead, first stop all sidecars of that group", dir, by.ClusterID, node)}
+		return StaleError{fmt.Errorf("the data directory %s was recovered, but cluster %s has a Raft leader and grants the same locks (reported by node %s). Move the data directory away and restart to join that cluster as a new member. To continue with this directory instead, first stop all sidecars of that cluster", dir, by.ClusterID, node)}
 	}
 	return nil
 }
 
 // NewReplacedError returns the error for a node whose cluster has been replaced by another.
 func NewReplacedError(cluster, dir, by string) error {
-	return StaleError{fmt.Errorf("cluster %s, to which the data directory %s belongs, was replaced by cluster %s. Move the data directory away and start again: this node then joins the other as a new member", cluster, dir, by)}
+	return StaleError{fmt.Errorf("cluster %s, to which the data directory %s belongs, was replaced by cluster %s. Move the data directory away and restart to join that cluster as a new member", cluster, dir, by)}
 }
 
 // NewCopyError returns the error for a node whose cluster is a copy. node identifies a node of the original cluster.
 func NewCopyError(dir, node string) error {
-	return StaleError{fmt.Errorf("the data directory %s belongs to a copy of a group that has run for longer (node %s): both would grant the same locks. To keep the copy apart, start all its sidecars with another --cluster-name. Otherwise move the directory away", dir, node)}
+	return StaleError{fmt.Errorf("the data directory %s belongs to a copy of a cluster that has been running longer (node %s), and both would grant the same locks. To run the copy separately, start all its sidecars with a different --cluster-name. Otherwise move the directory away", dir, node)}
 }

@@ -123,7 +123,7 @@ func Replay(d *store.Dir) (*ReplayResult, error) {
 		}
 	}
 	if err := p.State.CheckInvariants(); err != nil {
-		return nil, fmt.Errorf("%s: the log leads to an invalid state (%w): use another survivor", d.Path(), err)
+		return nil, fmt.Errorf("%s: replaying the log produced an invalid state (%w); use another surviving node", d.Path(), err)
 	}
 	return p, nil
 }
@@ -186,15 +186,19 @@ func (p *ReplayResult) describeSource(d *store.Dir) Source {
 func (s *Source) checkRecoverable() error {
 	switch {
 	case s.ClusterID == "":
-		return fmt.Errorf("%s belongs to no cluster yet, so there is nothing to recover: start it, or move it away", s.Dir)
+		return fmt.Errorf("%s belongs to no cluster yet, so there is nothing to recover; "+
+			"start the node, or move the directory away", s.Dir)
 	case s.ReplacedBy != "":
 		return fmt.Errorf(
-			"cluster %s, to which %s belongs, has been recovered already, as cluster %s: a second group would grant the same locks. Move this directory away and start again: this node then joins that one; if all of that one's disks are lost too, start every node on an empty directory", s.ClusterID, s.Dir, s.ReplacedBy)
+			"cluster %s, to which %s belongs, was already recovered as cluster %s; a second cluster would grant the same locks. "+
+				"Move this directory away and restart to join that cluster. If all of its disks are lost too, "+
+				"start every node with an empty directory", s.ClusterID, s.Dir, s.ReplacedBy)
 	case s.Index == 0:
-		return fmt.Errorf("%s has no log, for this sidecar was an agent of cluster %s: recover the directory of a member",
+		return fmt.Errorf("%s has no log because this sidecar was an agent of cluster %s; recover a member's directory instead",
 			s.Dir, s.ClusterID)
 	case len(s.Members) == 1 && s.Members[0].ID == s.ID && !s.Unfinished:
-		return fmt.Errorf("%s is a group of one, cluster %s, and has lost nobody: start it", s.Dir, s.ClusterID)
+		return fmt.Errorf("%s belongs to single-node cluster %s, which does not need recovery; start the node",
+			s.Dir, s.ClusterID)
 	}
 	return nil
 }
@@ -226,8 +230,8 @@ func (r *recoveryEntries) prepare(p *ReplayResult) error {
 	term, index := p.term+1, p.index+2
 	results, _ := p.State.Apply(index, term, r.tokenEntry(term))
 	if len(results) != 1 || results[0].Code != lease.OK || p.State.LastToken() != r.minToken {
-		return fmt.Errorf("fencing tokens cannot be raised to %d (%+v): the clock says %s; set it right", r.minToken, results,
-			r.now.UTC().Format(time.RFC3339))
+		return fmt.Errorf("failed to raise fencing tokens to %d (%+v): system time is %s; correct the clock",
+			r.minToken, results, r.now.UTC().Format(time.RFC3339))
 	}
 	return nil
 }

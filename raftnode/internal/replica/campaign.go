@@ -46,7 +46,7 @@ func (m *monitor) campaign(now time.Time) <-chan time.Time {
 	m.leaderlessSince = now
 	if m.wouldWin(c, downLeader) && len(m.stateChanged) == 0 { // otherwise raft's state has changed meanwhile
 		m.instance.Transport.Campaign()
-		m.cfg.Log.Info("asked for an election", "lost_leader", m.hooks.NameOf(string(leader)))
+		m.cfg.Log.Info("triggered an election", "lost_leader", m.hooks.NameOf(string(leader)))
 		return nil
 	}
 	retry := time.After(m.backoff)

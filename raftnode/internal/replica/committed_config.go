@@ -59,7 +59,7 @@ type configTrackingStore struct {
 func (s configTrackingStore) loadConfigs() error {
 	metas, err := s.List()
 	if err != nil {
-		return fmt.Errorf("look for snapshots: %w", err)
+		return fmt.Errorf("list snapshots: %w", err)
 	}
 	for _, meta := range metas {
 		s.committed.record(meta.ConfigurationIndex, meta.Configuration)

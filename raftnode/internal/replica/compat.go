@@ -15,7 +15,7 @@ func WithUpgradeHint(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w. Start the release that this data directory last ran with, or a newer one; "+
-		"`sidelock members` at a sidecar that runs shows the releases of the group", err)
+		"run `sidelock members` against a running sidecar to see the cluster's releases", err)
 }
 
 // checkReadable rejects a data directory that contains a log entry or snapshot from a newer release. It must run

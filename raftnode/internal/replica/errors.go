@@ -40,19 +40,19 @@ func (e *Error) Unwrap() error { return e.Err }
 
 // ErrNotApplied marks failures after which it is certain that the command was not and will not be
 // applied. The other errors here wrap it.
-var ErrNotApplied = errors.New("nothing happened")
+var ErrNotApplied = errors.New("request was not applied")
 
 // Reasons why a command or a query had no effect.
 var (
-	ErrQueueFull = fmt.Errorf("the queue of commands is full: %w", ErrNotApplied)
-	ErrNotLeader = fmt.Errorf("the node asked does not lead: %w", ErrNotApplied)
-	ErrNoQuorum  = fmt.Errorf("no majority of voters answered: %w", ErrNotApplied)
-	ErrClosing   = fmt.Errorf("this node is stopping: %w", ErrNotApplied)
+	ErrQueueFull = fmt.Errorf("command queue is full: %w", ErrNotApplied)
+	ErrNotLeader = fmt.Errorf("node is not the Raft leader: %w", ErrNotApplied)
+	ErrNoQuorum  = fmt.Errorf("no quorum of voters responded: %w", ErrNotApplied)
+	ErrClosing   = fmt.Errorf("node is shutting down: %w", ErrNotApplied)
 )
 
 // NewDrainingError returns the error for a request that is rejected because the node is shutting down.
 func NewDrainingError(cause error) *Error {
-	return &Error{Draining, "this sidecar is stopping; ask another, or this one after its restart", cause}
+	return &Error{Draining, "this sidecar is shutting down; use another sidecar, or retry after it restarts", cause}
 }
 
 // AwaitRetry blocks until a failed request may be retried, which is when changed is closed or a short backoff has

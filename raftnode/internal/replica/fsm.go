@@ -260,7 +260,7 @@ var _ raft.FSMSnapshot = fsmSnapshot{}
 func (f fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if _, err := f.snapshot.WriteTo(sink); err != nil {
 		if cancelErr := sink.Cancel(); cancelErr != nil {
-			return fmt.Errorf("%w (and the sink could not be cancelled: %w)", err, cancelErr)
+			return fmt.Errorf("%w (also failed to cancel snapshot sink: %w)", err, cancelErr)
 		}
 		return err
 	}

@@ -65,7 +65,7 @@ func (m *Instance) reload(log *slog.Logger, change func(*raft.ReloadableConfig))
 		return
 	}
 	if err := m.Raft.ReloadConfig(c); err != nil {
-		log.Warn("raft refused a change of its settings", "settings", fmt.Sprintf("%+v", c), "err", err)
+		log.Warn("failed to reload Raft settings", "settings", fmt.Sprintf("%+v", c), "err", err)
 	}
 }
 
@@ -174,7 +174,7 @@ func (r *Replica) TransferLeadership(ctx context.Context) {
 		err = ctx.Err()
 	}
 	if err != nil && m.IsRaftLeader() {
-		r.cfg.Log.Warn("could not hand Raft leadership over; the others elect a new leader", "err", err)
+		r.cfg.Log.Warn("failed to transfer Raft leadership; remaining voters will elect a new leader", "err", err)
 	}
 }
 

@@ -82,10 +82,10 @@ func (l *LeaderTerm) prepare(ctx context.Context, settings lease.Settings, level
 			Salt: rand.Uint64()}}}
 	future := l.raft.Apply(lease.AppendEntry(nil, &entry), enqueueTimeout)
 	if err := awaitFuture(ctx, failOnShutdown(future, l.closed)); err != nil {
-		return fmt.Errorf("write the group's settings: %w", err)
+		return fmt.Errorf("write cluster settings: %w", err)
 	}
 	if results, _ := future.Response().([]lease.Result); len(results) != 1 || results[0].Code != lease.OK {
-		return errors.New("the group's settings were refused")
+		return errors.New("cluster settings were rejected")
 	}
 	return nil
 }
@@ -358,7 +358,8 @@ var MinWallClock = time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 func CheckWallClock(now time.Time) error {
 	if now.Before(MinWallClock) {
 		return fmt.Errorf(
-			"the clock says %s, which is before this program was built: set it right, or fencing tokens would not rise above those of an earlier group", now.UTC().Format(time.RFC3339))
+			"system time %s is before this program was built; correct the clock, "+
+				"or fencing tokens would not exceed those of an earlier cluster", now.UTC().Format(time.RFC3339))
 	}
 	return nil
 }

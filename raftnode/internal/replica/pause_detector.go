@@ -52,8 +52,8 @@ func (p *PauseDetector) check() (start, end time.Duration) {
 	now := p.boot()
 	if now-p.lastCheck > pauseCheckInterval+minPause {
 		p.start, p.end = p.lastCheck, now
-		p.log.Warn("this process did not run: it was stopped, or its machine was suspended or overloaded; locks that "+
-			"were taken here may have expired", "for", (p.end - p.start).Round(time.Second))
+		p.log.Warn("detected process pause", "for", (p.end - p.start).Round(time.Second), "hint",
+			"the process was stopped, or its machine was suspended or overloaded; locks acquired here may have expired")
 	}
 	p.lastCheck = max(p.lastCheck, now)
 	return p.start, p.end
@@ -66,7 +66,7 @@ func (p *PauseDetector) Explain(deadline time.Duration) string {
 	if deadline <= start || deadline > end {
 		return ""
 	}
-	return fmt.Sprintf("its sidecar did not run for %s", (end - start).Round(time.Second))
+	return fmt.Sprintf("its sidecar was paused for %s", (end - start).Round(time.Second))
 }
 
 // SinceLastPause returns the time since the last pause, or since the system started if there was none.

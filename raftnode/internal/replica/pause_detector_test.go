@@ -23,7 +23,7 @@ func TestPauseDetector_ClockJump_IsLoggedOnceAndExplained(t *testing.T) {
 		}
 		during := boot() + 10*time.Second
 		stopped = 27 * time.Second
-		if reason := p.Explain(during); reason != "its sidecar did not run for 27s" || p.SinceLastPause() != 0 {
+		if reason := p.Explain(during); reason != "its sidecar was paused for 27s" || p.SinceLastPause() != 0 {
 			t.Errorf("%q, awake for %v", reason, p.SinceLastPause())
 		}
 		time.Sleep(time.Minute)

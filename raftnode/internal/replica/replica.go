@@ -138,7 +138,7 @@ func (r *Replica) Start(ctx context.Context) error {
 	if c, _ := m.Configuration(); len(c.Servers) == 1 && c.Servers[0].ID == r.cfg.ID && r.cfg.Dir.BootCount() == 1 {
 		m.wg.Go(m.Transport.Campaign) // no other node can lead, so do not wait for the heartbeat timeout
 	}
-	r.cfg.Log.Info("this node is a member", "id", r.cfg.ID, "last_index", m.Raft.LastIndex())
+	r.cfg.Log.Info("started Raft as a cluster member", "id", r.cfg.ID, "last_index", m.Raft.LastIndex())
 	return nil
 }
 
@@ -251,7 +251,7 @@ func (r *Replica) handleInitError(ctx context.Context, l *LeaderTerm, err error)
 		return
 	}
 	r.initErr.Store(&leaderInitError{l, err.Error()})
-	r.cfg.Log.Error("cannot serve as Raft leader", "term", l.Term, "err", err)
+	r.cfg.Log.Error("failed to initialize as Raft leader", "term", l.Term, "err", err)
 	r.TransferLeadership(ctx)
 }
 
@@ -264,7 +264,7 @@ func (r *Replica) countRejection(l *LeaderTerm) {
 		s.term, s.times = l.Term, 0
 	}
 	if s.times++; s.times > maxTransferRejections {
-		r.hooks.Restart("it has refused every entry since it tried to hand leadership over")
+		r.hooks.Restart("raft has rejected every entry since a leadership transfer was attempted")
 	}
 }
 

@@ -38,7 +38,7 @@ func TimingByName(name string) (Timing, error) {
 			return t, nil
 		}
 	}
-	return Timing{}, fmt.Errorf("unknown timing %q: fast, lan or wan", name)
+	return Timing{}, fmt.Errorf("unknown timing %q: must be fast, lan or wan", name)
 }
 
 func (r *Replica) raftConfig() *raft.Config {

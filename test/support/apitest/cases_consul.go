@@ -7,11 +7,14 @@ const (
 	unknownSessionID = "00000000-0000-4000-8000-000000000000" // no session has this ID
 	noTxn            = "sidelock supports only transactions that consist of a single KV operation with the verb set or cas; " +
 		"change one key at a time, with cas=INDEX if it must not have changed"
-	noServices  = "sidelock registers no services: leave service_registration out of Vault's configuration, and register other programs in Consul itself"
-	noSession   = "invalid session: it has ended, or never was; create another"
-	badKey      = "a key is a letter or digit, then up to 127 of A-Z a-z 0-9 . _ - /"
-	badTTL      = "ttl: a session needs a TTL from 10s to 24h0m0s: sidelock runs no health checks, so that a session ends only if it is not renewed"
-	otherChecks = "sidelock runs no health checks: a session can name serfHealth or none, and ends if it is not renewed"
+	noServices = "sidelock does not register services; remove service_registration from Vault's configuration, " +
+		"and register other programs in Consul itself"
+	noSession = "invalid session: it has expired, was destroyed, or never existed; create a new one"
+	badKey    = "key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /"
+	badTTL    = "ttl: a session needs a TTL from 10s to 24h0m0s: " +
+		"sidelock does not run health checks, so a session expires only if it is not renewed"
+	otherChecks = "sidelock does not run health checks: a session may specify serfHealth " +
+		"or no checks, and expires if it is not renewed"
 )
 
 // consulCases covers the Consul-compatible endpoints.
@@ -22,7 +25,7 @@ func consulCases() []Case {
 		Case{Name: "Consul: other method", Raw: rawRequest("POST", keyPath, ""), Status: 405, Code: "method_not_allowed"},
 		Case{Name: "Consul: another part of its API", Raw: get("/v1/catalog/nodes"), Status: 404, Code: "not_found"},
 		Case{Name: "Consul: from a web page", Raw: get(keyPath, "Origin: http://evil.example"), Status: 403,
-			Text: "this looks like a request from a web page of another origin"},
+			Text: "cross-origin browser requests are not allowed"},
 		Case{Name: "lease of a Consul session, renewed", Raw: rawRequest("PUT", "/v1/leases/sl_consul-"+unknownSessionID, ""),
 			Status: 400, Code: "invalid_lease"},
 		Case{Name: "lease of a Consul session, released", Raw: formRequest("DELETE", lockPath, "token=1&lease=sl_consul-"+unknownSessionID),
@@ -42,27 +45,27 @@ func consulKeyCases() []Case {
 		status        int
 		text          string
 	}{
-		{"GET", "index=-1", 400, "index is an integer from 0 to 2^64-1"},
-		{"GET", "index=1&wait=5", 400, "wait is a duration such as 15s"},
-		{"GET", "index=1&wait=-5s", 400, "wait is a duration such as 15s"},
-		{"GET", "consistent=%zz", 400, "the query string is not well escaped"},
-		{"PUT", "cas=one", 400, "cas is an integer from 0 to 2^64-1"},
-		{"PUT", "cas=0&acquire=" + unknownSessionID, 400, "give one of acquire, release and cas"},
-		{"PUT", "acquire=", 400, "acquire and release take the ID of a session"},
-		{"PUT", "acquire=" + unknownSessionID + "&release=" + unknownSessionID, 400, "give one of acquire, release and cas"},
-		{"PUT", "acquire=" + unknownSessionID + "&flags=18446744073709551616", 400, "flags is an integer from 0 to 2^64-1"},
+		{"GET", "index=-1", 400, "index must be an integer from 0 to 2^64-1"},
+		{"GET", "index=1&wait=5", 400, "wait must be a duration such as 15s"},
+		{"GET", "index=1&wait=-5s", 400, "wait must be a duration such as 15s"},
+		{"GET", "consistent=%zz", 400, "invalid escaping in query string"},
+		{"PUT", "cas=one", 400, "cas must be an integer from 0 to 2^64-1"},
+		{"PUT", "cas=0&acquire=" + unknownSessionID, 400, "acquire, release and cas are mutually exclusive"},
+		{"PUT", "acquire=", 400, "acquire and release require a session ID"},
+		{"PUT", "acquire=" + unknownSessionID + "&release=" + unknownSessionID, 400, "acquire, release and cas are mutually exclusive"},
+		{"PUT", "acquire=" + unknownSessionID + "&flags=18446744073709551616", 400, "flags must be an integer from 0 to 2^64-1"},
 		{"PUT", "acquire=" + unknownSessionID, 500, noSession},
 		{"PUT", "acquire=" + strings.ToUpper("abcdef00-0000-4000-8000-000000000000"), 500, noSession},
 		{"PUT", "acquire=" + Secret, 500, noSession},
 		{"PUT", "release=" + unknownSessionID, 200, "false"},
-		{"DELETE", "cas=x", 400, "cas is an integer from 0 to 2^64-1"},
+		{"DELETE", "cas=x", 400, "cas must be an integer from 0 to 2^64-1"},
 		{"DELETE", "", 200, "true"},
 	} {
 		cases = append(cases, Case{Name: "Consul: " + c.method + " key?" + c.query,
 			Raw: rawRequest(c.method, keyPath+"?"+c.query, ""), Status: c.status, Text: c.text})
 	}
 	return append(cases, Case{Name: "Consul: large value", Raw: rawRequest("PUT", keyPath+"?acquire="+unknownSessionID,
-		strings.Repeat("a", 32<<10+1)), Status: 400, Text: "the value of a lock may have 32768 bytes, this one has 32769"})
+		strings.Repeat("a", 32<<10+1)), Status: 400, Text: "lock value must be at most 32768 bytes, got 32769"})
 }
 
 func consulSessionCases() []Case {
@@ -77,40 +80,40 @@ func consulSessionCases() []Case {
 		{`{"ttl": "9s"}`, 500, badTTL},
 		{`{"TTL": "24h1s"}`, 500, badTTL},
 		{`{"TTL": "15"}`, 500, badTTL},
-		{`{"TTL": "15s"} {}`, 400, "the body goes on after the session"},
-		{`{"TTL": "15s", "Behavior": "keep"}`, 400, "the Behavior of a session is release or delete"},
-		{`{"TTL": "15s", "LockDelay": "soon"}`, 400, `the session is not valid JSON: LockDelay is a duration such as "15s"`},
+		{`{"TTL": "15s"} {}`, 400, "unexpected data after the session in the request body"},
+		{`{"TTL": "15s", "Behavior": "keep"}`, 400, "session Behavior must be release or delete"},
+		{`{"TTL": "15s", "LockDelay": "soon"}`, 400, `the session is not valid JSON: LockDelay must be a duration such as "15s"`},
 		{`{"TTL": "15s", "LockDelay": -1}`, 400, "the session is not valid JSON: LockDelay is negative"},
 		{`{"TTL": "15s", "Checks": ["serfHealth", "disk"]}`, 400, otherChecks},
 		{`{"TTL": "15s", "NodeChecks": ["disk"]}`, 400, otherChecks},
 		{`{"TTL": "15s", "ServiceChecks": [{"ID": "web"}]}`, 400, otherChecks},
-		{`{"TTL": "15s", "Name": "a\u0000b"}`, 400, "keys and values are printable UTF-8, keys not empty"},
-		{`{"TTL": "15s", "Node": "a\nb"}`, 400, "owner must have 1 to 256 bytes of printable UTF-8"},
+		{`{"TTL": "15s", "Name": "a\u0000b"}`, 400, "keys and values must be printable UTF-8, and keys must not be empty"},
+		{`{"TTL": "15s", "Node": "a\nb"}`, 400, "owner must be 1 to 256 bytes of printable UTF-8"},
 	} {
 		cases = append(cases, Case{Name: "Consul: session " + c.body, Raw: rawRequest("PUT", "/v1/session/create", c.body),
 			Status: c.status, Text: c.text})
 	}
 	return append(cases,
 		Case{Name: "Consul: renew an unknown session", Raw: rawRequest("PUT", "/v1/session/renew/"+unknownSessionID, ""), Status: 404,
-			Text: "the session has ended, or never was"},
+			Text: "session has expired, was destroyed, or never existed"},
 		Case{Name: "Consul: renew no session ID", Raw: rawRequest("PUT", "/v1/session/renew/..%2Fa", ""), Status: 404,
-			Text: "the session has ended, or never was"},
+			Text: "session has expired, was destroyed, or never existed"},
 		Case{Name: "Consul: destroy an unknown session", Raw: rawRequest("PUT", "/v1/session/destroy/"+unknownSessionID, ""), Status: 200,
 			Text: "true"},
 		Case{Name: "Consul: wait for a session wrongly", Raw: get("/v1/session/info/" + unknownSessionID + "?index=-1"), Status: 400,
-			Text: "index is an integer from 0 to 2^64-1"},
+			Text: "index must be an integer from 0 to 2^64-1"},
 		Case{Name: "Consul: describe an unknown session", Raw: get("/v1/session/info/" + unknownSessionID), Status: 200, Text: "[]"},
 	)
 }
 
 // consulTokenCases covers API keys sent in the forms that Consul clients use.
 func consulTokenCases() []Case {
-	const reach = "the API key team does not reach the name "
+	const reach = "API key team has no access to the name "
 	return []Case{
 		{Name: "Consul: no token", Raw: get("/v1/kv/team-a/x"), Status: 401,
-			Text: "give an API key of this sidecar's as Consul's token: CONSUL_HTTP_TOKEN=KEY"},
+			Text: "missing API key; pass it as the Consul token: CONSUL_HTTP_TOKEN=KEY"},
 		{Name: "Consul: wrong token", Raw: get("/v1/kv/team-a/x", "X-Consul-Token: "+wrongKey), Status: 401,
-			Text: "this sidecar does not know the API key that was sent: it is mistyped, or no longer in the sidecar's access file"},
+			Text: "unknown API key: it is mistyped or no longer in this sidecar's access file"},
 		{Name: "Consul: token header", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", "X-Consul-Token: "+
 			TeamKey), Status: 200, Text: "false"},
 		{Name: "Consul: bearer token", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", bearer(TeamKey)),
@@ -123,6 +126,6 @@ func consulTokenCases() []Case {
 			Status: 200, Text: "true"},
 		{Name: "Consul: a reader acquires", Raw: rawRequest("PUT", "/v1/kv/team-a/x?acquire="+unknownSessionID, "", "X-Consul-Token: "+
 			ReadKey), Status: 403,
-			Text: "the API key reader lacks the verb that this call takes, write: it has read"},
+			Text: "API key reader does not have the required verb write (it has: read)"},
 	}
 }
