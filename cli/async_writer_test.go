@@ -53,7 +53,7 @@ func TestAsyncWriter_BlockedReader_DropsAndCounts(t *testing.T) {
 func TestAsyncWriter_ReaderGone_FlushReturns(t *testing.T) {
 	to := &gatedWriter{open: make(chan struct{}), err: errors.New("broken pipe")}
 	close(to.open)
-	q := newAsyncWriter(to, maxBacklog, func(int) { t.Error("reported to a log that nobody reads") })
+	q := newAsyncWriter(to, maxBacklog, func(int) { t.Error("drop callback was called after the log's reader had gone") })
 	newLogger(q, "info", LogJSON).Info("last")
 	q.flush()
 }

@@ -166,7 +166,7 @@ func (y *cronSim) checkRounds() {
 		total.runs += r.runs
 		total.done += r.done
 	}
-	y.t.Logf("%d rounds: %d were done, %d failed, %d never began", len(y.rounds), total.done, total.runs-total.done, len(y.rounds)-total.runs)
+	y.t.Logf("%d rounds: %d completed, %d failed, %d never started", len(y.rounds), total.done, total.runs-total.done, len(y.rounds)-total.runs)
 	if 100*total.done < 80*len(y.rounds) || len(y.rounds) < 10 {
 		y.t.Errorf("only %d of %d rounds were done", total.done, len(y.rounds))
 	}

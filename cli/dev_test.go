@@ -87,7 +87,7 @@ func (d *devRun) awaitExit(t *testing.T) int {
 	case code := <-d.code:
 		return code
 	case <-time.After(testTimeout):
-		t.Fatalf("dev goes on and on:\n%s\n%s", d.out, d.log)
+		t.Fatalf("timed out waiting for dev to exit:\n%s\n%s", d.out, d.log)
 		return -1
 	}
 }

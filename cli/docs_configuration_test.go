@@ -27,7 +27,7 @@ func TestConfigurationPage_Flags_MatchCode(t *testing.T) {
 	before, rest, ok := strings.Cut(string(page), begin)
 	old, after, ok2 := strings.Cut(rest, end)
 	if !ok || !ok2 {
-		t.Fatalf("%s has no place for the flags: %q … %q", configurationPage, begin, end)
+		t.Fatalf("%s is missing the markers of the flags section: %q … %q", configurationPage, begin, end)
 	}
 	table := flagTable(t)
 	if old == table {

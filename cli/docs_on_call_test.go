@@ -56,7 +56,7 @@ func TestOnCallPage_RejectionAlert_ExplainsEveryCode(t *testing.T) {
 	rules, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
 	codes := regexp.MustCompile(`sidelock_requests_total\{code=~"([^"]+)"`).FindSubmatch(rules)
 	if err != nil || codes == nil {
-		t.Fatalf("no alert of refusals: %v", err)
+		t.Fatalf("found no alert rule for rejected requests: %v", err)
 	}
 	row := regexp.MustCompile("(?m)^.*`SidelockRefusing` .*$").FindString(onCallSection(t, "Alerts"))
 	for code := range strings.SplitSeq(string(codes[1]), "|") {
@@ -94,10 +94,10 @@ func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
 				t.Errorf("%s links to %s, which is not its row", r.Alert, r.Annotations["runbook_url"])
 			}
 			if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
-				t.Errorf("%s does not say what is wrong, or what to do: %v", r.Alert, r.Annotations)
+				t.Errorf("%s: got annotations %v, want the problem and its remedy", r.Alert, r.Annotations)
 			}
 			if r.For == "" || r.Labels["severity"] == "" {
-				t.Errorf("%s is an alert at once, or has no severity: %q %v", r.Alert, r.For, r.Labels)
+				t.Errorf("%s: got for=%q and labels %v, want a duration and a severity", r.Alert, r.For, r.Labels)
 			}
 		}
 	}

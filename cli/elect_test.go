@@ -123,7 +123,7 @@ func TestElect_PrintsLossBeforeReleasing(t *testing.T) {
 	s.nextStream(t).grantLeadership(17, longTTL, 2*time.Second)
 	d := s.nextRelease(t)
 	if !said("  lost      boss  token 17") {
-		t.Error("it is given back before the loss is told")
+		t.Error("leadership was released before the lost event was printed")
 	}
 	close(d.proceed)
 	s.nextStream(t).grantLeadership(18, longTTL, longTTL)
@@ -134,7 +134,7 @@ func TestElect_PrintsLossBeforeReleasing(t *testing.T) {
 	p.signal(syscall.SIGTERM)
 	d = s.nextRelease(t)
 	if !said("  released  boss  token 18") {
-		t.Error("it resigns before that is told")
+		t.Error("resigned before the released event was printed")
 	}
 	close(d.proceed)
 	p.awaitExit()

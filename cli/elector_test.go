@@ -100,7 +100,7 @@ func TestElector_SIGTERM_ReportsNoLeaderThenResigns(t *testing.T) {
 	}
 	d := s.nextRelease(t)
 	if took := time.Since(began); took < time.Second {
-		t.Errorf("resigned after %s, an answer stays true for a second", took)
+		t.Errorf("resigned after %s, want at least 1s, the validity of a response", took)
 	}
 	close(d.proceed)
 	p.wantExit(ExitOK)

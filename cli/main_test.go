@@ -110,7 +110,7 @@ func invoke(t *testing.T, env []string, args ...string) invocationResult {
 			clientOptions: []client.Option{client.WithRetryFor(testRetryTimeout)},
 		},
 		stdout: &stdout, stderr: &stderr, signals: make(chan os.Signal),
-		exit: func(code int) { t.Errorf("the process was ended with %d", code) },
+		exit: func(code int) { t.Errorf("unexpected call to exit(%d)", code) },
 	}
 	out.code = run(args, c)
 	out.stdout, out.stderr = stdout.String(), stderr.String()

@@ -105,7 +105,7 @@ func (p *testProcess) awaitExit() int {
 	case <-p.exited:
 		return p.cmd.ProcessState.ExitCode()
 	case <-time.After(testTimeout):
-		p.t.Fatalf("it goes on and on:\n%s\n%s", p.out, p.log)
+		p.t.Fatalf("timed out waiting for the process to exit:\n%s\n%s", p.out, p.log)
 		return -1
 	}
 }
@@ -153,7 +153,7 @@ func (p *testProcess) wantCommandAlive() {
 	p.t.Helper()
 	select {
 	case <-p.dead:
-		p.t.Errorf("the command has ended already:\n%s\n%s", p.out, p.log)
+		p.t.Errorf("command has already exited:\n%s\n%s", p.out, p.log)
 	default:
 	}
 }

@@ -99,7 +99,7 @@ func TestRecover_RequiresExactConfirmation(t *testing.T) {
 
 func TestRecover_NonInteractive_RequiresYesFlag(t *testing.T) {
 	for what, r := range map[string]*recoveryResult{"no terminal": recoverWith(t, false, "yes\n"),
-		"nobody types": recoverWith(t, true, "")} {
+		"empty input": recoverWith(t, true, "")} {
 		if r.proceeded || r.code != ExitUsage || !strings.Contains(r.stderr, "--yes") ||
 			!strings.Contains(r.stdout, "term 7, index 914") {
 			t.Errorf("%s: exit code %d: %s", what, r.code, r.stderr)

@@ -212,7 +212,7 @@ func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 	expectRelease(t, s, h, p)
 	p.wantExit(ExitLost)
 	if strings.Contains(p.out.String(), "went on") {
-		t.Errorf("it went on:\n%s", p.out)
+		t.Errorf("command continued to run:\n%s", p.out)
 	}
 }
 
@@ -226,7 +226,7 @@ func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 	d := s.nextRelease(t)
 	for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) {
 		if group, err := strconv.Atoi(m[1]); err != nil || groupAlive(group) {
-			t.Errorf("released while group %d is alive, %v", group, err)
+			t.Errorf("lock was released while process group %d is alive (error: %v)", group, err)
 		}
 	}
 	p.awaitCommandDead()

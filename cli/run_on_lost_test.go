@@ -18,7 +18,7 @@ func TestRun_LockLost_OnLostFinishesBeforeRelease(t *testing.T) {
 	h.send(`{"event":"lost","reason":"forced"}`)
 	d := s.nextRelease(t)
 	if _, err := os.Stat(stopped); err != nil {
-		t.Errorf("the lock is free before --on-lost has ended: %v", err)
+		t.Errorf("lock was released before --on-lost finished: %v", err)
 	}
 	close(d.proceed)
 	p.wantExit(ExitLost)

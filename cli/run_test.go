@@ -43,7 +43,7 @@ func expectRelease(t *testing.T, s *fakeSidecar, h *fakeStream, p *testProcess) 
 	}
 	select {
 	case <-h.closed:
-		t.Error("the stream was closed before the release was answered: the history would say disconnected")
+		t.Error("the stream was closed before the release response; the history would record a disconnect")
 	default:
 	}
 	close(d.proceed)
@@ -357,7 +357,7 @@ func TestRun_NoTerminal_ReportsWaitOnce(t *testing.T) {
 	close(s.nextRelease(t).proceed)
 	p.awaitExit()
 	if n := strings.Count(p.log.String(), "waiting for"); n != 1 {
-		t.Errorf("it was told %d times: %s", n, p.log)
+		t.Errorf("waiting message was logged %d times, want 1: %s", n, p.log)
 	}
 }
 
@@ -403,7 +403,7 @@ func TestRun_SignalWhileWaiting_LeavesQueue(t *testing.T) {
 	select {
 	case <-h.closed:
 	case <-time.After(testTimeout):
-		t.Error("it still stands in line")
+		t.Error("request is still queued")
 	}
 }
 
@@ -447,7 +447,7 @@ func TestRun_InvalidCommand_FailsBeforeWaiting(t *testing.T) {
 		}
 		mustContain(t, p.log.String(), "sidelock run: ", want.says)
 		if len(s.streams) > 0 {
-			t.Errorf("%s: it stood in line all the same", command)
+			t.Errorf("%s: got a hold request, want none", command)
 		}
 	}
 }

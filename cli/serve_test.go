@@ -106,12 +106,12 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"advertise loopback to others", nil, "--cluster-size 3 --join 10.0.0.2:5626", []string{"--peer-advertise: is 127.0.0.1:5626, which 10.0.0.2:5626 cannot dial"}},
 		{"cluster size 0", nil, "--cluster-size 0", []string{"--cluster-size: 0 is not between"}},
 		{"cluster size in words", nil, "--cluster-size three", []string{`--cluster-size: "three" is not a whole number`}},
-		{"group without join", nil, "--cluster-size 3", []string{"--join: is missing"}},
+		{"cluster size without join", nil, "--cluster-size 3", []string{"--join: is missing"}},
 		{"join without size", nil, "--join 127.0.0.1:1", []string{"--cluster-size: is missing"}},
 		{"join without port", nil, "--cluster-size 3 --join web", []string{"--join: ", "host:port"}},
 		{"join port 0", nil, "--cluster-size 3 --join 127.0.0.1:0", []string{"--join: ", "port 0"}},
 		{"join a wildcard", nil, "--cluster-size 3 --join 0.0.0.0:5626", []string{"--join: 0.0.0.0"}},
-		{"join nobody", nil, "--cluster-size 3 --join :5626", []string{"--join: "}},
+		{"join without a host", nil, "--cluster-size 3 --join :5626", []string{"--join: "}},
 		{"no voters", nil, "--voters 0", []string{"--voters: 0 is not between 1 and 7"}},
 		{"even voters", nil, "--voters 4", []string{"--voters: 4 voters tolerate no more failures than 3"}},
 		{"timing", nil, "--raft-timing quick", []string{`--raft-timing: "quick" is not one of fast, lan, wan`}},
@@ -213,7 +213,7 @@ func TestServe_NoRoute_WaitsForNetwork(t *testing.T) {
 		stopped, stop := context.WithCancel(t.Context())
 		stop()
 		if cfg.awaitNetwork(stopped, h, log) {
-			t.Error("it goes on when it is stopped")
+			t.Error("awaitNetwork() = true with a canceled context, want false")
 		}
 		if !cfg.awaitNetwork(t.Context(), h, log) || cfg.PeerAdvertise != "10.1.2.3:5626" || time.Since(booted) != time.Minute {
 			t.Errorf("%s after boot: %+v", time.Since(booted), cfg)
@@ -233,7 +233,7 @@ func TestServe_AddressAssignedLate_Waits(t *testing.T) {
 			var logged strings.Builder
 			cfg := serveCommand{Serve: late}
 			if !cfg.awaitNetwork(t.Context(), h, newLogger(&logged, "info", LogText)) || time.Since(booted) != time.Minute {
-				t.Errorf("%+v: went on %s after boot", late, time.Since(booted))
+				t.Errorf("%+v: awaitNetwork returned %s after boot, want true after 1m", late, time.Since(booted))
 			}
 			mustContain(t, logged.String(), "does not have the address", "-addr 10.0.0.1:")
 		})

@@ -22,7 +22,7 @@ func TestSignals_FirstCancelsSecondForces(t *testing.T) {
 		<-ctx.Done()
 		synctest.Wait()
 		if forced != 0 {
-			t.Error("one signal must not end the process at once")
+			t.Error("a single signal forced an immediate exit")
 		}
 		signals <- os.Interrupt
 		synctest.Wait()
@@ -42,10 +42,10 @@ func TestSignals_ImmediateDuplicate_IsIgnored(t *testing.T) {
 		signals <- syscall.SIGTERM
 		synctest.Wait()
 		if forced != 0 {
-			t.Error("an echo insists")
+			t.Error("a duplicate signal was treated as a second signal")
 		}
 		if why := context.Cause(ctx); why.Error() != "got SIGTERM" || !errors.Is(why, context.Canceled) {
-			t.Errorf("it ended by %v", why)
+			t.Errorf("context cause = %v, want a cancellation by SIGTERM", why)
 		}
 		time.Sleep(time.Second)
 		signals <- syscall.SIGTERM

@@ -30,7 +30,7 @@ func (h *fakeStream) awaitClosed(t *testing.T) {
 	select {
 	case <-h.closed:
 	case <-time.After(testTimeout):
-		t.Fatal("the program still stands in line")
+		t.Fatal("program is still queued")
 	}
 }
 
@@ -41,7 +41,7 @@ func TestRun_WaiterSuspended_LeavesQueue(t *testing.T) {
 	h.awaitClosed(t)
 	awaitState(t, p.programPID(), 'T')
 	if len(s.streams) > 0 {
-		t.Error("the program stands in line while it is stopped")
+		t.Error("program is queued while it is suspended")
 	}
 	p.signal(syscall.SIGCONT)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)

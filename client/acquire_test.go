@@ -92,7 +92,7 @@ func TestLock_CanceledInQueue_LeavesQueue(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if !stream.isClosed() {
-			t.Error("it still stands in line")
+			t.Error("request is still queued")
 		}
 		s.expectNoRequest()
 	})
@@ -113,10 +113,10 @@ func TestLock_CanceledAfterDisconnect_ReleasesPossibleGrant(t *testing.T) {
 			del.reject(410, "lease_ended", `"reason":"disconnected"`)
 		}
 		if _, err := a.result(t); !errors.Is(err, context.Canceled) || !errors.Is(err, ErrUnavailable) {
-			t.Errorf("%v: want both why it ended and what it had met with", err)
+			t.Errorf("got error %v, want both context.Canceled and ErrUnavailable", err)
 		}
 		if !again.isClosed() {
-			t.Error("the request goes on")
+			t.Error("request is still open")
 		}
 		s.expectNoRequest()
 	})
@@ -134,7 +134,7 @@ func TestLock_StreamBreaksInQueue_RetriesWithSameLease(t *testing.T) {
 		stream.abort()
 		again := s.expect("POST /v1/locks/nightly/hold")
 		if again.lease != stream.lease {
-			t.Error("another lease: the place in line is lost")
+			t.Error("retry used a different lease, which loses the queue position")
 		}
 		a.wantBlocked(t)
 		again.sendHeld(9, 15000)
@@ -148,7 +148,7 @@ func TestLock_StreamBreaksInQueue_RetriesWithSameLease(t *testing.T) {
 
 func TestLock_LeaseExpiresInQueue_RetriesWithNewLease(t *testing.T) {
 	for name, end := range map[string]func(*fakeSidecar, *fakeRequest){
-		"resumption answered 410": func(s *fakeSidecar, c *fakeRequest) {
+		"resume rejected with 410": func(s *fakeSidecar, c *fakeRequest) {
 			c.abort()
 			s.expect("POST /v1/locks/nightly/hold").reject(410, "lease_ended", `"reason":"expired"`)
 		},

@@ -170,8 +170,8 @@ func TestTLS_CustomCAOrTransport_Connects(t *testing.T) {
 	s := httptest.NewTLSServer(&authServer{key: testAPIKey})
 	defer s.Close()
 	for name, option := range map[string]Option{
-		"the authority":          WithCA(certificatePEM(s)),
-		"whoever, who says that": WithTransport(&http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}),
+		"the authority":         WithCA(certificatePEM(s)),
+		"skipping verification": WithTransport(&http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}),
 	} {
 		c, err := New(s.URL, option, WithAPIKey(testAPIKey))
 		if err != nil {

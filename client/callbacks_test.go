@@ -48,7 +48,7 @@ func TestOnQueued_Slow_LockWaitsForCallback(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !slices.Equal(told, []int{4, 1}) {
-			t.Errorf("told %v, want the first and the latest position", told)
+			t.Errorf("got positions %v, want the first and the latest", told)
 		}
 		wantAlive(t, h.Context())
 		s.releaseLock(h)

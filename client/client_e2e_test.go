@@ -68,7 +68,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 	path := fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token())
 	if err := c.Call(t.Context(), http.MethodDelete, path, url.Values{"reason": {"stuck"}}, new(api.Forced)); !errors.Is(err,
 		ErrForbidden) {
-		t.Errorf("for anybody: %v", err)
+		t.Errorf("unprivileged force release: got %v, want ErrForbidden", err)
 	}
 	if _, err := forceRelease(t, n, "nightly", h.Token()+1); !errors.Is(err, ErrStaleToken) {
 		t.Errorf("another token: %v", err)
@@ -84,7 +84,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 	}
 	// The former holder's work may still be stopping.
 	if _, err := c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrHeld) {
-		t.Errorf("somebody else has it already: %v", err)
+		t.Errorf("TryLock() = %v, want ErrHeld", err)
 	}
 	if err := h.Release(t.Context()); !errors.Is(err, ErrLost) {
 		t.Errorf("release: %v", err)
@@ -177,7 +177,7 @@ func TestLock_Contended_IsExclusiveWithIncreasingTokens(t *testing.T) {
 				return
 			}
 			if !inside.TryLock() {
-				t.Error("two at once")
+				t.Error("two clients hold the lock concurrently")
 				return
 			}
 			tokens = append(tokens, h.Token())
@@ -265,7 +265,7 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 					return
 				}
 			case <-ctx.Done():
-				t.Fatalf("nobody saw %q", want)
+				t.Fatalf("timed out waiting to observe %q", want)
 			}
 		}
 	}
@@ -286,7 +286,7 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 		won <- l
 	})
 	if p := <-standby; p != 1 {
-		t.Errorf("number %d in line", p)
+		t.Errorf("queue position = %d, want 1", p)
 	}
 	if err := first.SetValue(ctx, "changed"); err != nil {
 		t.Error(err)
@@ -377,7 +377,7 @@ func TestLock_DelayedResponses_CancelsBeforeNextGrant(t *testing.T) {
 	<-h.Context().Done()
 	ended := time.Now()
 	if at := <-granted; !ended.Before(at) {
-		t.Errorf("the context ended %s after another had the lock", ended.Sub(at))
+		t.Errorf("context was canceled %s after the lock was granted to another client", ended.Sub(at))
 	}
 }
 

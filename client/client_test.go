@@ -83,7 +83,7 @@ func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 		if err != nil {
-			t.Log("this machine lacks an address:", err)
+			t.Log("loopback address is unavailable:", err)
 			continue
 		}
 		defer l.Close()
@@ -143,7 +143,7 @@ func TestUnixSocket_Connects(t *testing.T) {
 func TestUnixSocket_PermissionDenied_FailsFast(t *testing.T) {
 	denied := &unreachableError{"x", &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", os.ErrPermission)}}
 	if isRetryable(denied) || errors.Is(denied, ErrUnavailable) {
-		t.Error("a refused permission is worth another try")
+		t.Error("permission denied is treated as retryable or as ErrUnavailable")
 	}
 }
 

@@ -26,6 +26,6 @@ func TestBootClock_Advances(t *testing.T) {
 	began := now()
 	<-time.After(20 * time.Millisecond)
 	if passed := now().boot - began.boot; passed < 15*time.Millisecond || passed > time.Minute {
-		t.Errorf("in 20 ms it went on by %s", passed)
+		t.Errorf("boot clock advanced by %s, want about 20ms", passed)
 	}
 }

@@ -90,7 +90,7 @@ func TestLock_PausedAndPipelineUnresponsive_CancelsPromptly(t *testing.T) {
 		}
 		<-second.Context().Done()
 		if took := time.Since(began); took > maxTickInterval+2*maxResyncTimeout {
-			t.Errorf("the other context ended after %v", took)
+			t.Errorf("second context was canceled too late, after %v", took)
 		}
 		time.Sleep(time.Minute)
 		_, _ = first.Release(t.Context()), second.Release(t.Context())
@@ -136,7 +136,7 @@ func TestRelease_ManyLocksAndNoResponse_OnlyFirstWaits(t *testing.T) {
 		began := time.Now()
 		for _, l := range held {
 			if err := l.Release(t.Context()); !errors.Is(err, ErrUnavailable) {
-				t.Errorf("a release without an answer: %v", err)
+				t.Errorf("Release() without a response = %v, want ErrUnavailable", err)
 			}
 		}
 		if took := time.Since(began); took > releaseTimeout+time.Second {

@@ -71,7 +71,7 @@ func TestLock_BusyProgram_StopsBeforeNextGrant(t *testing.T) {
 	n := g.Others(g.Leader())[0]
 	_, lines := startRole(t, busyRole, "http://"+n.API)
 	if !lines.Scan() || lines.Text() != "held" {
-		t.Fatalf("the busy program says %q", lines.Text())
+		t.Fatalf("busy process printed %q, want held", lines.Text())
 	}
 	next := make(chan time.Time, 1)
 	go func() {
@@ -93,7 +93,7 @@ func TestLock_BusyProgram_StopsBeforeNextGrant(t *testing.T) {
 	killed := time.Now()
 	granted := <-next
 	if !lines.Scan() {
-		t.Fatal("the busy program says nothing")
+		t.Fatal("busy process printed nothing")
 	}
 	at, err := strconv.ParseInt(lines.Text(), 10, 64)
 	if err != nil {
@@ -101,9 +101,9 @@ func TestLock_BusyProgram_StopsBeforeNextGrant(t *testing.T) {
 	}
 	last := time.UnixMilli(at)
 	lines.Scan()
-	t.Logf("after the kill: work begun until %s, next grant %s: %s", last.Sub(killed), granted.Sub(killed), lines.Text())
+	t.Logf("after the kill: last work started at %s, next grant %s: %s", last.Sub(killed), granted.Sub(killed), lines.Text())
 	if !last.Before(granted) {
-		t.Errorf("work was begun %s after the lock had been granted to another", last.Sub(granted))
+		t.Errorf("work started %s after the lock was granted to another client", last.Sub(granted))
 	}
 	if last.Before(killed) {
 		t.Errorf("the work stopped %s before the sidecar was killed: %s", killed.Sub(last), lines.Text())

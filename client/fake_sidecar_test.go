@@ -147,7 +147,7 @@ func (s *fakeSidecar) nextRequest() *fakeRequest {
 	case c := <-s.requests:
 		return c
 	case <-time.After(time.Hour):
-		s.t.Fatal("nobody asked anything")
+		s.t.Fatal("timed out waiting for a request")
 		return nil
 	}
 }
@@ -385,7 +385,7 @@ func wantAlive(t *testing.T, ctx context.Context) {
 	t.Helper()
 	synctest.Wait()
 	if ctx.Err() != nil {
-		t.Fatalf("the context has ended: %v", context.Cause(ctx))
+		t.Fatalf("context was canceled unexpectedly: %v", context.Cause(ctx))
 	}
 }
 

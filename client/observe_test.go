@@ -61,7 +61,7 @@ func TestObserve_YieldsStateThenChanges(t *testing.T) {
 		last := s.expect("GET /v1/elections/scheduler")
 		stop()
 		if !last.isClosed() {
-			t.Error("the last request goes on")
+			t.Error("last request is still open")
 		}
 		if want := "[a nobody b c end]"; fmt.Sprint(*seen) != want {
 			t.Errorf("%v, want %s", *seen, want)

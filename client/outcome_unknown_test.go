@@ -109,8 +109,8 @@ func TestLock_CanceledWithGrantInFlight_ReleasesAsUnused(t *testing.T) {
 	for name, tc := range map[string]struct {
 		ask    func(context.Context, *Client) error
 		queued bool
-	}{"TryLock": {try, false}, "Lock": {wait, false}, "Lock in line": {wait, true},
-		"Lock in line, on another machine": {remote, true}} {
+	}{"TryLock": {try, false}, "Lock": {wait, false}, "Lock queued": {wait, true},
+		"Lock queued, on another machine": {remote, true}} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			ctx, cancel := context.WithCancel(background)
 			failed := make(chan error)
@@ -122,7 +122,7 @@ func TestLock_CanceledWithGrantInFlight_ReleasesAsUnused(t *testing.T) {
 			cancel()
 			del := s.expect("DELETE /v1/locks/nightly")
 			if del.lease != c.lease || del.query.Get("unused") != "true" {
-				t.Errorf("%s: the release says %v", name, del.query)
+				t.Errorf("%s: release query = %v, want the same lease and unused=true", name, del.query)
 			}
 			synctest.Wait()
 			select {

@@ -102,7 +102,7 @@ func TestLock_ProcessKilled_IsReleasedImmediately(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	holder, lines := startPausedHolder(t, "http://"+n.API)
 	if !lines.Scan() || lines.Text() != "held" {
-		t.Fatalf("the holder says %q", lines.Text())
+		t.Fatalf("holder printed %q, want held", lines.Text())
 	}
 	c := newNodeClient(t, n)
 	if _, err := c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrHeld) {
@@ -129,7 +129,7 @@ func TestLock_ProcessPausedBeyondTTL_StaysHeld(t *testing.T) {
 			return
 		}
 	}
-	t.Errorf("the holder says %q", why)
+	t.Errorf("holder printed an unexpected reason: %q", why)
 }
 
 // stopBeyondTTL pauses a program that holds a lock, and then revokes the lock. It returns the reason that the program
@@ -137,7 +137,7 @@ func TestLock_ProcessPausedBeyondTTL_StaysHeld(t *testing.T) {
 func stopBeyondTTL(t *testing.T, n *chaos.Node) string {
 	holder, lines := startPausedHolder(t, "http://"+n.API)
 	if !lines.Scan() || lines.Text() != "held" {
-		t.Fatalf("the holder says %q", lines.Text())
+		t.Fatalf("holder printed %q, want held", lines.Text())
 	}
 	pauseBeyondTTL(t, holder)
 	<-time.After(time.Second) // enough time for the client to give up

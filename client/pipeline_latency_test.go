@@ -29,7 +29,7 @@ func TestLock_SlowPipelineResponse_DeadlineCountsFromRequest(t *testing.T) {
 	defer c.Close()
 	l := mustHold(t, c, "nightly", LockOptions{})
 	if left := l.UntilDeadline(); left > ttl-late {
-		t.Errorf("valid for %v, with a TTL of %v and an answer after %v", left, ttl, late)
+		t.Errorf("valid for %v, with a TTL of %v and a response latency of %v", left, ttl, late)
 	}
 	mustRelease(t, l)
 }

@@ -61,7 +61,7 @@ func TestRelease_WhilePipelineOpens_ReturnsWithinTimeout(t *testing.T) {
 		for _, l := range held {
 			one := time.Now()
 			if err := l.Release(t.Context()); !errors.Is(err, ErrUnavailable) {
-				t.Errorf("a release without an answer: %v", err)
+				t.Errorf("Release() without a response = %v, want ErrUnavailable", err)
 			}
 			longest = max(longest, time.Since(one))
 		}

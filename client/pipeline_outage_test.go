@@ -37,9 +37,9 @@ func TestLock_JeopardyOnPipeline_StaysHeldUntilDeadline(t *testing.T) {
 		began := time.Now()
 		select {
 		case left := <-told:
-			t.Logf("OnJeopardy after %v says that %v are left", time.Since(began), left)
+			t.Logf("OnJeopardy was called after %v with %v remaining", time.Since(began), left)
 			if left < 4*time.Second {
-				t.Errorf("OnJeopardy says that %v are left, want about 7 s", left)
+				t.Errorf("OnJeopardy reported %v remaining, want about 7s", left)
 			}
 		case <-time.After(15 * time.Second):
 			t.Error("no call of OnJeopardy")

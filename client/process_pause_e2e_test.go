@@ -85,7 +85,7 @@ func TestLock_ProcessPausedWithManyLocks_AllStayHeld(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	holder, lines := startRole(t, manyLocksRole, "http://"+n.API)
 	if !lines.Scan() || lines.Text() != "0" {
-		t.Fatalf("the holder says %q", lines.Text())
+		t.Fatalf("holder printed %q, want 0", lines.Text())
 	}
 	pauseBeyondTTL(t, holder)
 	for range 8 { // two seconds, enough for the client to give up

@@ -110,7 +110,7 @@ func TestRetry_ContextDone_ReturnsImmediately(t *testing.T) {
 		}
 		if !errors.Is(r.err, context.DeadlineExceeded) || !errors.Is(r.err, ErrUnavailable) ||
 			!strings.Contains(r.err.Error(), "no_leader") {
-			t.Errorf("%v: want both why it ended and what it had met with", r.err)
+			t.Errorf("got error %v, want both DeadlineExceeded and ErrUnavailable (no_leader)", r.err)
 		}
 	})
 }

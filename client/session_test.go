@@ -79,7 +79,7 @@ func TestSession_LockReleased_OthersStayHeld(t *testing.T) {
 			t.Error(err)
 		}
 		if cause := context.Cause(second.Context()); cause != ErrReleased {
-			t.Errorf("the context ended with %v", cause)
+			t.Errorf("context cause = %v, want ErrReleased", cause)
 		}
 	})
 }

@@ -133,7 +133,7 @@ func useLock(t *testing.T, m *modelSidecar, c *Client, rnd *rand.Rand, name stri
 		now, actual := m.state(l.lease)
 		paused := epoch%2 == 1 || m.epoch.Load() != epoch // since Err checked the clock
 		if !paused && (actual.endReason != "" || actual.until <= now || actual.token != l.Token()) {
-			t.Errorf("%v: the client says that it holds %s for %v, and the group says %+v", now, name,
+			t.Errorf("%v: client reports holding %s for %v, but the cluster state is %+v", now, name,
 				l.UntilDeadline(), actual)
 			break
 		}
@@ -141,6 +141,6 @@ func useLock(t *testing.T, m *modelSidecar, c *Client, rnd *rand.Rand, name stri
 	}
 	err = l.Release(t.Context())
 	if _, actual := m.state(l.lease); err == nil && actual.endReason == "" {
-		t.Errorf("a release had no error, and the group says %+v", actual)
+		t.Errorf("Release succeeded, but the cluster state is %+v", actual)
 	}
 }

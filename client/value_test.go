@@ -81,12 +81,12 @@ func TestSave_DuringShutdown_Succeeds(t *testing.T) {
 		<-l.Context().Done()
 		put.respond(200, `{"name":"nightly","state":"stored","version":40}`)
 		if err := <-done; err != nil {
-			t.Errorf("begun before the end: %v", err)
+			t.Errorf("save started before the context was canceled: got %v, want nil", err)
 		}
 		done = startSave(l, "row 5")
 		s.acceptPut("row 5", 40, 50)
 		if err := <-done; err != nil {
-			t.Errorf("begun after the end: %v", err)
+			t.Errorf("save started after the context was canceled: got %v, want nil", err)
 		}
 	})
 }

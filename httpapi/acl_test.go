@@ -200,7 +200,7 @@ func TestACL_Events_ShowOnlyAllowedNames(t *testing.T) {
 	} {
 		text := follow(c.key, c.query, func(_ *testing.T, member *fakeNode) *fakeNode { return member })
 		if relayed := follow(c.key, c.query, proxyFor); relayed != text {
-			t.Errorf("%q: an agent answers %s\nand a member %s", c.query, relayed, text)
+			t.Errorf("%q: got %s from an agent\nwant %s as from a member", c.query, relayed, text)
 		}
 		if filter.Prefix != c.filter {
 			t.Errorf("%s: the node filters by %q, want %q", c.query, filter.Prefix, c.filter)
@@ -212,7 +212,7 @@ func TestACL_Events_ShowOnlyAllowedNames(t *testing.T) {
 		}
 		for _, part := range c.not {
 			if strings.Contains(text, part) {
-				t.Errorf("%q: %s is told: %s", c.query, part, text)
+				t.Errorf("%q: response discloses %s: %s", c.query, part, text)
 			}
 		}
 	}

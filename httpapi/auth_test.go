@@ -102,7 +102,7 @@ func TestAuth_AccessMatrix_ReturnsExpectedResponses(t *testing.T) {
 				}
 			}
 			if !strings.Contains(log.String(), "key=reader") {
-				t.Error("the log does not name the key that was refused")
+				t.Error("log does not name the rejected key")
 			}
 		})
 	}
@@ -198,7 +198,7 @@ func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 	}
 	r.Header.Set("Origin", "http://evil.example")
 	if resp := doRequest(t, keyed.SocketHandler(), r); resp.StatusCode != 403 {
-		t.Errorf("the socket answers web pages of other origins: %d", resp.StatusCode)
+		t.Errorf("cross-origin request on the socket: got status %d, want 403", resp.StatusCode)
 	}
 }
 

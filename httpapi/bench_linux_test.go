@@ -79,7 +79,7 @@ func roundTrip(c net.Conn, in *bufio.Reader, request []byte) error {
 		case err != nil:
 			return err
 		case first && !bytes.HasPrefix(line, []byte("HTTP/1.1 20")):
-			return fmt.Errorf("the answer begins with %q", line)
+			return fmt.Errorf("unexpected status line %q", line)
 		case len(line) == 2:
 			_, err = in.Discard(length)
 			return err

@@ -110,7 +110,7 @@ func TestRequestDeadline_IsTimeoutPlusWait(t *testing.T) {
 		}
 	}
 	if wait != time.Minute {
-		t.Errorf("the node is told to wait %v", wait)
+		t.Errorf("node got wait = %v, want 1m", wait)
 	}
 }
 

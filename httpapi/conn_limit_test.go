@@ -130,10 +130,10 @@ func TestConnectionLimit_AllBlocked_RenewalsSucceed(t *testing.T) {
 // A client that stalls in the middle of a request must not lock others out.
 func TestConnectionLimit_PartialRequests_AreEvicted(t *testing.T) {
 	for what, half := range map[string]string{
-		"half a header":  "GET /",
-		"no body":        "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",
-		"half a body":    "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nttl=",
-		"a refused body": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",
+		"half a header": "GET /",
+		"no body":       "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",
+		"half a body":   "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nttl=",
+		"rejected body": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",
 	} {
 		t.Run(what, func(t *testing.T) { testPartialRequestsEvicted(t, half) })
 	}
@@ -267,7 +267,7 @@ func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 			ctx, cancel := context.WithTimeout(ctx, wait)
 			defer cancel()
 			if <-ctx.Done(); ctx.Err() != context.DeadlineExceeded {
-				t.Errorf("the wait ended with %v", ctx.Err())
+				t.Errorf("wait error = %v, want DeadlineExceeded", ctx.Err())
 			}
 			return grantedResult(c), nil
 		}

@@ -67,7 +67,7 @@ func TestWait_ClientDisconnects_IsCanceled(t *testing.T) {
 			}
 			conn.Close()
 			if err := receive(t, left); err != context.Canceled {
-				t.Errorf("the wait ended with %v", err)
+				t.Errorf("wait error = %v, want context.Canceled", err)
 			}
 			if got := receive(t, recorded); got != "lock_acquire client_gone" {
 				t.Errorf("recorded %q", got)
@@ -88,7 +88,7 @@ func TestAcquire_ClientHalfCloses_ReturnsOutcomeUnknown(t *testing.T) {
 	httpapi.New(httpapi.Config{Node: node}).Handler().ServeHTTP(w, formRequest("POST", "/v1/locks/a", "").WithContext(ctx))
 	if got := w.Body.String(); !strings.Contains(got, "outcome_unknown") ||
 		!strings.Contains(got, "request may have been applied") {
-		t.Errorf("answered %s", got)
+		t.Errorf("got response %s, want outcome_unknown", got)
 	}
 }
 

@@ -108,7 +108,7 @@ func FuzzDecode(f *testing.F) {
 		v, p := decodeString(query, media, body, allParams)
 		if p != nil {
 			if _, ok := codeInfos[p.code]; !ok || p.detail == "" {
-				t.Fatalf("a refusal without code or detail: %+v", p)
+				t.Fatalf("got problem %+v, want a known code and a detail", p)
 			}
 			return
 		}

@@ -170,7 +170,7 @@ func TestProblem_FailureAfterPropose_IsOutcomeUnknown(t *testing.T) {
 		"an error of no known kind": func() (locks.TimedResult, error) { return locks.TimedResult{}, errors.New("disk on fire") },
 		"an error of no known code": func() (locks.TimedResult, error) { return locks.TimedResult{}, &raftnode.Error{Code: "new_code"} },
 		"a passed deadline":         func() (locks.TimedResult, error) { return locks.TimedResult{}, context.DeadlineExceeded },
-		"a refusal of no known code": func() (locks.TimedResult, error) {
+		"a rejection with an unknown code": func() (locks.TimedResult, error) {
 			return locks.TimedResult{Result: lease.Result{Code: "new_code"}}, nil
 		},
 		"a panic": func() (locks.TimedResult, error) { panic("oh no") },

@@ -120,7 +120,7 @@ func wantStateInFrames(t *testing.T, locks int, metadata ...lease.Pair) {
 		}
 		elections += len(f.Elections)
 		if f.More != (f.ID == "") {
-			t.Errorf("more %v with the id %q: who comes back before the end must begin anew", f.More, f.ID)
+			t.Errorf("got more=%v with ID %q, want an ID only on the last part, so that an interrupted client starts over", f.More, f.ID)
 		}
 		if !f.More {
 			if f.ID != "914.0" || len(f.Elections) != 1 || f.Elections[0].Leader.Value != "10.0.0.1:80" {

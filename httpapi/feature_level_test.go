@@ -81,7 +81,7 @@ func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
 	pipe.send(line)
 	pipe.wantResponse(1, 400, "code", "invalid_request", "param", "round")
 	if node.proposed() != 0 {
-		t.Error("a refused call was proposed")
+		t.Error("a rejected request was proposed")
 	}
 	if resp := doRequest(t, handler, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
 		t.Errorf("without the parameter: %d", resp.StatusCode)

@@ -190,7 +190,7 @@ func TestHoldStream_ReportsStateTransitions(t *testing.T) {
 			t.Errorf("after the loss: %q %v", rest, err)
 		}
 		if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
-			t.Errorf("ended %s", got)
+			t.Errorf("unexpected hold termination: %s", got)
 		}
 		for i := range 2 { // once each time the hold enters jeopardy, not once per frame
 			if got := receive(t, recorded); got != "jeopardy" {
@@ -236,7 +236,7 @@ func TestHoldStream_Renewal_ReportedImmediately(t *testing.T) {
 	begin := time.Now()
 	s.want(`{"event":"alive","at_ms":0,"valid_for_ms":20000}`)
 	if took := time.Since(begin); took > httpapi.HoldKeepAliveInterval/2 {
-		t.Errorf("it heard after %v", took)
+		t.Errorf("alive event arrived after %v, want at most half the keep-alive interval", took)
 	}
 }
 
@@ -282,7 +282,7 @@ func TestHoldStream_Closed_ReleaseDependsOnCause(t *testing.T) {
 		{"the client closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told true, latest true"},
 		{"the client is killed with bytes unread", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).SetLinger(0); s.conn.Close() }, "by client, told true, latest true"},
 		{"the client closes its half", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).CloseWrite() }, "by client, told true, latest true"},
-		{"the client leaves the line", waiting, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told false, latest true"},
+		{"the client leaves the queue", waiting, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told false, latest true"},
 		{"a proxy in between closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by sidecar, told true, latest false"},
 		{"the sidecar drains", holding, func(_ *streamClient, h *fakeHold) { h.update(func(s *locks.HoldState) { s.Closing = true }) }, "by sidecar, told true, latest true"},
 		{"it is lost", waiting, func(_ *streamClient, h *fakeHold) {
@@ -299,7 +299,7 @@ func TestHoldStream_Closed_ReleaseDependsOnCause(t *testing.T) {
 			s.line()
 			c.end(s, h)
 			if got := receive(t, h.ended); got != c.want {
-				t.Errorf("ended %s, want %s", got, c.want)
+				t.Errorf("hold termination = %s, want %s", got, c.want)
 			}
 		})
 	}
@@ -353,7 +353,7 @@ func TestHoldStream_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
 			}
 			close(goOn)
 			if got := receive(t, h.ended); got != "by client, told false, latest false" {
-				t.Errorf("ended %s", got)
+				t.Errorf("unexpected hold termination: %s", got)
 			}
 		})
 	}
@@ -380,7 +380,7 @@ func closeServer(t *testing.T, watch func(net.Listener) net.Listener) {
 	s.line()
 	server.Close()
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 }
 
@@ -393,7 +393,7 @@ func TestStream_SendsHeadersBeforeFirstFrame(t *testing.T) {
 	begin := time.Now()
 	dialStream(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events?after=913.1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	if took := time.Since(begin); took > httpapi.EventsKeepAliveInterval/2 {
-		t.Errorf("answered after %v", took)
+		t.Errorf("responded after %v, want at most half the keep-alive interval", took)
 	}
 }
 
@@ -406,7 +406,7 @@ func TestHoldStream_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
 	defer close(stop)
 	go h.keepChanging(stop)
 	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 	s.conn.Close()
 }
@@ -474,7 +474,7 @@ func TestStreams_CountIsLimited(t *testing.T) {
 	}
 	stop()
 	if resp := doRequest(t, api, formRequest("GET", "/v1/events", "")); resp.StatusCode == 429 {
-		t.Error("streams that ended still count")
+		t.Error("closed streams still count toward the limit")
 	}
 }
 

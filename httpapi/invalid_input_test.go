@@ -20,7 +20,7 @@ func TestInvalidInput_ReturnsExpectedErrors(t *testing.T) {
 		}
 	}
 	if got := node.proposed(); got != accepted {
-		t.Errorf("%d commands reached the node, want the %d of accepted requests: a refused one must cost no log entry", got,
+		t.Errorf("%d commands reached the node, want %d: a rejected request must not create a log entry", got,
 			accepted)
 	}
 }

@@ -74,7 +74,7 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 			loadKeys(t, ring, []byte(apitest.KeysFile+"# nothing else\n"))
 			loadKeys(t, ring, after(t))
 			if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
-				t.Errorf("ended %s", got)
+				t.Errorf("unexpected hold termination: %s", got)
 			}
 			for _, ended := range []*streamClient{s, events} {
 				if rest, err := io.ReadAll(ended.in); err != nil || len(rest) > 0 {
@@ -83,11 +83,11 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 			}
 			again := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
 			if status := again.resp.StatusCode; status != 401 && status != 403 {
-				t.Errorf("who comes back is answered %d", status)
+				t.Errorf("reconnect: got status %d, want 401 or 403", status)
 			}
 			select {
 			case err := <-readAsync(others):
-				t.Errorf("the stream of another key ended too: %v", err)
+				t.Errorf("another key's stream was also closed: %v", err)
 			case <-time.After(50 * time.Millisecond):
 			}
 		})
@@ -122,7 +122,7 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 		{"an acquire that was granted meanwhile", "POST", "/v1/locks/team-a?wait=24h", true, 504, "outcome_unknown"},
 		{"a standby", "PUT", "/v1/elections/team-a?wait=24h&lease=" + clientLeaseID, false, 504, "outcome_unknown"},
 		{"a long poll", "GET", "/v1/locks/team-a?index=5&wait=24h", false, 401, "unauthenticated"},
-		{"a local long poll, which is answered", "GET", "/v1/locks/team-a?index=5&wait=24h&consistency=local", true, 401, "unauthenticated"},
+		{"a local long poll, which gets a response", "GET", "/v1/locks/team-a?index=5&wait=24h&consistency=local", true, 401, "unauthenticated"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			ring := newKeyring(t, apitest.KeysFile)
@@ -160,12 +160,12 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 			loadKeys(t, ring, keysFileWithout(t, "reader")) // revoke an unrelated key
 			select {
 			case err := <-causes:
-				t.Fatalf("the wait ended because of another key: %v", err)
+				t.Fatalf("revoking an unrelated key canceled the wait: %v", err)
 			case <-time.After(30 * time.Millisecond):
 			}
 			loadKeys(t, ring, keysFileWithout(t, "team"))
 			if err := receive(t, causes); err != context.Canceled {
-				t.Errorf("the wait ended with %v: the node must take it for one who hung up", err)
+				t.Errorf("wait error = %v, want context.Canceled, as for a client disconnect", err)
 			}
 			receive(t, done)
 			resp := w.Result()
@@ -205,7 +205,7 @@ func TestKey_Expired_IsRejectedAndClosesStreams(t *testing.T) {
 			t.Errorf("no %q in %s", want, audit.String())
 		}
 		if soon := ring.ExpiryWarning(time.Now()); life.Err() == nil || soon != "" {
-			t.Errorf("its streams go on: %v; %q", life.Err() == nil, soon)
+			t.Errorf("got key context active = %v and expiry warning %q, want false and none", life.Err() == nil, soon)
 		}
 	})
 }

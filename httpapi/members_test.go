@@ -52,7 +52,7 @@ func TestRemoveMember_Admin_Succeeds(t *testing.T) {
 		t.Errorf("%d %s\nwant %s", resp.StatusCode, got, want)
 	}
 	if !strings.Contains(log.String(), "member removed") || !strings.Contains(log.String(), "name=n2") {
-		t.Errorf("the log says nothing of it: %s", log.String())
+		t.Errorf("log does not record the removal: %s", log.String())
 	}
 	resp = doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/cluster/members/n_unknown.here", ""))
 	if got := bodyOf(t, resp); resp.StatusCode != 200 || !strings.Contains(got, `"name":"n_unknown.here"`) ||
@@ -90,7 +90,7 @@ func TestRemoveMember_Rejected_ReportsReason(t *testing.T) {
 		node.remove = func(context.Context, string) error { return tc.err }
 		wantRejection(t, doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/cluster/members/id-2", "")), tc.status, tc.code)
 		if tc.status < 500 && tc.err.Error() != tc.code { // nodes of other releases send and compare this text
-			t.Errorf("the refusal %q is sent, want %q", tc.err, tc.code)
+			t.Errorf("error text = %q, want %q", tc.err, tc.code)
 		}
 	}
 	node.remove = func(_ context.Context, id string) error { t.Errorf("asked to remove %q", id); return nil }

@@ -169,7 +169,7 @@ func TestInFlight_EvictedResponsesLinger_ListsWait(t *testing.T) {
 			read("/v1/locks/a")
 		}
 		if waited := time.Since(began); waited > 0 {
-			t.Errorf("answers have waited for %v", waited)
+			t.Errorf("responses were delayed by %v, want no delay", waited)
 		}
 		disconnectAll(clients)
 		done.Wait()
@@ -299,7 +299,7 @@ func TestList_TooManyConcurrent_RejectedQuickly(t *testing.T) {
 		synctest.Wait()
 		building := int(asked.Load())
 		if building != 4 || len(codes) > 0 {
-			t.Errorf("%d lists are built at the same time, and %d were refused at once", building, len(codes))
+			t.Errorf("got %d lists built concurrently and %d rejected immediately, want 4 and 0", building, len(codes))
 		}
 		time.Sleep(3 * time.Second)
 		close(goOn)
@@ -308,7 +308,7 @@ func TestList_TooManyConcurrent_RejectedQuickly(t *testing.T) {
 			got[<-codes]++
 		}
 		if got[200] != building || got[429] != cap(codes)-building {
-			t.Errorf("answers by status: %v", got)
+			t.Errorf("unexpected response counts by status: %v", got)
 		}
 	})
 }

@@ -34,13 +34,13 @@ func TestCrossOrigin_MatchesNetHTTP(t *testing.T) {
 					r.Header.Set("Origin", origin)
 				}
 				if got, want := isCrossOrigin(r), reference.Check(r) != nil; got != want {
-					t.Errorf("%s, Sec-Fetch-Site %q, Origin %q: refused %v, net/http %v", method, site, origin, got, want)
+					t.Errorf("%s, Sec-Fetch-Site %q, Origin %q: rejected = %v, want %v as in net/http", method, site, origin, got, want)
 				}
 				r.Method = "POST"
 				unsafe := reference.Check(r) != nil
 				r.Method, r.URL.Path = method, "/v1/locks/a"
 				if got := isCrossOrigin(r); got != unsafe {
-					t.Errorf("%s on /v1, Sec-Fetch-Site %q, Origin %q: refused %v, want %v", method, site, origin, got, unsafe)
+					t.Errorf("%s on /v1, Sec-Fetch-Site %q, Origin %q: rejected = %v, want %v", method, site, origin, got, unsafe)
 				}
 			}
 		}

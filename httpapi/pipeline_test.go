@@ -224,7 +224,7 @@ func TestPipeline_TooManyRunning_AppliesBackpressure(t *testing.T) {
 		seen[f["id"]] = true
 	}
 	if _, err := c.in.ReadByte(); err != io.EOF {
-		t.Errorf("after the last answer: %v", err)
+		t.Errorf("read after the last response: got %v, want EOF", err)
 	}
 }
 
@@ -350,7 +350,7 @@ func TestPipeline_Resumes_AreBatched(t *testing.T) {
 	c.send(strings.Join(lines, "\n"))
 	for i := range lines {
 		if got := c.readFields(); got["status"] != 201.0 || got["token"] != 17.0 {
-			t.Errorf("answer %d: %v", i, got)
+			t.Errorf("response %d = %v, want status 201 and token 17", i, got)
 		}
 	}
 	if got := n.resumed.Load(); got != 1 {
@@ -471,7 +471,7 @@ func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 			c.wantResponse(1, 201)
 			tc.end(t, c, n)
 			if got := receive(t, h.ended); got != tc.want {
-				t.Errorf("ended %s, not %s", got, tc.want)
+				t.Errorf("hold termination = %s, want %s", got, tc.want)
 			}
 		})
 	}
@@ -485,7 +485,7 @@ func TestPipeline_ClosedByLoadBalancer_WaiterStaysQueued(t *testing.T) {
 	c.wantResponse(1, "queued")
 	c.conn.Close()
 	if got, want := receive(t, h.ended), "by sidecar, told false, latest false"; got != want {
-		t.Errorf("ended %s, not %s", got, want)
+		t.Errorf("hold termination = %s, want %s", got, want)
 	}
 }
 
@@ -503,7 +503,7 @@ func TestPipeline_DisconnectBeforeGrant_WithdrawsOnlyOwnRequest(t *testing.T) {
 		receive(t, begun)
 		c.conn.Close()
 		if got, want := receive(t, h.ended), "by client, told false, latest false"; got != want {
-			t.Errorf("ended %s, not %s", got, want)
+			t.Errorf("hold termination = %s, want %s", got, want)
 		}
 	}
 }
@@ -540,13 +540,13 @@ func TestPipeline_ShutdownWithoutLeader_ClosesQuickly(t *testing.T) {
 		runtime.Gosched()
 	}
 	if took := time.Since(began); took > time.Second/2 {
-		t.Errorf("the room of the holds was free after %v", took)
+		t.Errorf("hold capacity was freed after %v, want at most 500ms", took)
 	}
 	if _, err := io.ReadAll(c.in); err != nil {
 		t.Error(err)
 	}
 	if took := time.Since(began); took > 5*time.Second || ended.Load() != holds {
-		t.Errorf("%d of %d holds have ended after %v", ended.Load(), holds, took)
+		t.Errorf("%d of %d holds terminated after %v, want all within 5s", ended.Load(), holds, took)
 	}
 }
 
@@ -559,7 +559,7 @@ func TestPipeline_Shutdown_WaiterStaysQueued(t *testing.T) {
 	c.wantResponse(1, "queued")
 	close(n.shutdown)
 	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
 		t.Errorf("at the end: %q %v", rest, err)
@@ -596,7 +596,7 @@ func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
 	}
 	loadKeys(t, ring, keysFileWithout(t, "team"))
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
 		t.Errorf("after its key was gone: %q %v", rest, err)
@@ -623,7 +623,7 @@ func TestPipeline_SameLeaseAgain_LatestRequestHolds(t *testing.T) {
 	c.wantResponse(2, "queued")
 	c.wantResponse(1, 504, "code", "outcome_unknown")
 	if got := receive(t, first.ended); got != "by client, told false, latest true" {
-		t.Errorf("the first one ended %s", got)
+		t.Errorf("unexpected termination of the first hold: %s", got)
 	}
 	first.update(func(s *locks.HoldState) { *s = holding })
 	second.update(func(s *locks.HoldState) { *s = holding })
@@ -631,7 +631,7 @@ func TestPipeline_SameLeaseAgain_LatestRequestHolds(t *testing.T) {
 	c.send(`{"id":3,"do":"alive"}`)
 	c.wantResponse(3, 200, "holds", []any{map[string]any{"calls": []any{2}, "valid_for_ms": 14960}})
 	if len(second.ended) > 0 {
-		t.Errorf("the second one ended %s", <-second.ended)
+		t.Errorf("unexpected termination of the second hold: %s", <-second.ended)
 	}
 }
 
@@ -654,7 +654,7 @@ func TestPipeline_OutOfOrderCompletion_LatestRequestHolds(t *testing.T) {
 	c.wantResponse(1, 504, "code", "outcome_unknown")
 	receive(t, first.ended)
 	if len(second.ended) > 0 {
-		t.Errorf("the second one ended %s", <-second.ended)
+		t.Errorf("unexpected termination of the second hold: %s", <-second.ended)
 	}
 }
 
@@ -667,7 +667,7 @@ func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
 	c.send(`{"id":2,"do":"cancel","call":1}`)
 	c.wantResponse(2, 200, "found", true) // the next response for request 1 is checked below
 	if got := receive(t, h.ended); got != "no longer waiting" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 	h.update(func(s *locks.HoldState) { s.ClaimState, s.Lost = lease.Absent, locks.WaitTimeout })
 	c.wantResponse(1, 423, "code", "wait_timeout")
@@ -682,7 +682,7 @@ func TestPipeline_SupersededByOtherConnection_Responds(t *testing.T) {
 	h.update(func(s *locks.HoldState) { s.Closing = true })
 	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
 	if got := receive(t, h.ended); !strings.HasPrefix(got, "by sidecar, told false") {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 }
 
@@ -756,6 +756,6 @@ func TestPipeline_NoKeepAlives_ForgetsClosedHolds(t *testing.T) {
 		}
 	}
 	if left > calls/10 {
-		t.Errorf("%d of %d ended holds are still in memory", left, calls)
+		t.Errorf("%d of %d terminated holds are still in memory", left, calls)
 	}
 }

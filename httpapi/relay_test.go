@@ -70,7 +70,7 @@ func TestEvents_Proxy_RespondsLikeMember(t *testing.T) {
 		want := getEvents(nodeWithDeliveries(events.Delivery{State: snapshotWithLocks(t, 3000), ID: events.ID{Index: 914}},
 			events.Delivery{Events: []events.Event{event}}), "Accept", accept)
 		if got.Code != 200 || got.Body.String() != want.Body.String() || !strings.Contains(got.Body.String(), `"915.1"`) {
-			t.Errorf("%s: the agent answers %d with %d bytes, the member with %d", accept, got.Code, got.Body.Len(),
+			t.Errorf("%s: agent responded %d with %d bytes, want the member's %d bytes", accept, got.Code, got.Body.Len(),
 				want.Body.Len())
 		}
 		for _, name := range []string{"Content-Type", "Sidelock-Index", "Sidelock-Node"} {
@@ -151,7 +151,7 @@ func TestEvents_StaleMember_ClosesProxyStream(t *testing.T) {
 		begun := time.Now()
 		w := getEvents(agent)
 		if took := time.Since(begun); took > 2*httpapi.EventsKeepAliveInterval {
-			t.Errorf("the stream ended after %v", took)
+			t.Errorf("stream closed after %v, outside the expected time", took)
 		}
 		if events, signs := strings.Count(w.Body.String(), "granted"), strings.Count(w.Body.String(), "alive"); events != 3 ||
 			signs != 1 {
@@ -168,7 +168,7 @@ func TestEvents_UnreachableMember_ClosesProxyStream(t *testing.T) {
 		begun := time.Now()
 		w := getEvents(agent)
 		if took := time.Since(begun); took < time.Minute || took > time.Minute+2*httpapi.EventsKeepAliveInterval {
-			t.Errorf("the stream ended after %v", took)
+			t.Errorf("stream closed after %v, outside the expected time", took)
 		}
 		if n := strings.Count(w.Body.String(), "alive"); n < 3 {
 			t.Errorf("%d signs of life: %s", n, w.Body)

@@ -91,7 +91,7 @@ func TestOpenAPI_MatchesRoutes(t *testing.T) {
 		}
 		if _, refuses := op.Responses["401"]; refuses != (r.requiredVerbs != public) || len(op.Security) == len(verbs) &&
 			r.requiredVerbs != public {
-			t.Errorf("%s: described to refuse who has no key: %v, or to need one where there are none", r.op, refuses)
+			t.Errorf("%s: documented 401 response (%v) or security requirements do not match the route", r.op, refuses)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func TestTLS_ClientClose_DetectedImmediately(t *testing.T) {
 					t.Fatal(err)
 				}
 				if got := receive(t, h.ended); got != "by client, told true, latest true" {
-					t.Errorf("ended %s", got)
+					t.Errorf("unexpected hold termination: %s", got)
 				}
 				if took := time.Since(begin); took > time.Second {
 					t.Errorf("noticed after %s", took)
@@ -129,7 +129,7 @@ func TestTLS_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
 				}
 				close(goOn)
 				if got := receive(t, h.ended); got != "by client, told false, latest false" {
-					t.Errorf("ended %s", got)
+					t.Errorf("unexpected hold termination: %s", got)
 				}
 			})
 		}
@@ -188,7 +188,7 @@ func TestTLS_UnreachableClient_IsNotClientClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 }
 
@@ -198,7 +198,7 @@ func TestTLS_StreamClosedBySidecar_ReleasesNothing(t *testing.T) {
 	s.line()
 	h.update(func(s *locks.HoldState) { s.Closing = true })
 	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 }
 
@@ -211,7 +211,7 @@ func TestTLS_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
 	defer close(stop)
 	go h.keepChanging(stop)
 	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
-		t.Errorf("ended %s", got)
+		t.Errorf("unexpected hold termination: %s", got)
 	}
 	tcpOf(s.conn).Close()
 }
@@ -245,10 +245,10 @@ func TestTLS_RequiresTLS12AndHTTP1(t *testing.T) {
 		t.Errorf("the protocol is %q: %v", state.NegotiatedProtocol, err)
 	}
 	if _, err := dial(func(c *tls.Config) { c.NextProtos = []string{"h2"} }); err == nil {
-		t.Error("HTTP/2 is spoken: closing a connection would no more mean one hold")
+		t.Error("HTTP/2 was negotiated, so a connection no longer corresponds to one hold")
 	}
 	if _, err := dial(func(c *tls.Config) { c.RootCAs = x509.NewCertPool() }); err == nil {
-		t.Error("a client believed a certificate that nobody vouches for")
+		t.Error("client accepted an untrusted certificate")
 	}
 	if !strings.Contains(server.log.String(), "TLS handshake failed") {
 		t.Errorf("failed handshakes are not logged: %s", server.log)

@@ -143,7 +143,7 @@ func testManyValues(t *testing.T, path, parameter string, refusal int) {
 		}
 		time.Sleep(3 * time.Second)
 		if refused := len(codes); refused != cap(codes)/2 {
-			t.Errorf("%s: %d of %d values were refused", path, refused, cap(codes))
+			t.Errorf("%s: %d of %d values were rejected, want half", path, refused, cap(codes))
 		}
 		large := formRequest("POST", "/v1/locks/b", "metadata.k="+strings.Repeat("x", 4000)+strings.Repeat("&", 1000))
 		if resp := doRequest(t, h, large); resp.StatusCode != 201 {
@@ -155,7 +155,7 @@ func testManyValues(t *testing.T, path, parameter string, refusal int) {
 			got[<-codes]++
 		}
 		if want := map[int]int{200: cap(codes) / 2, refusal: cap(codes) / 2}; !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: answers by status: %v", path, got)
+			t.Errorf("%s: unexpected response counts by status: %v", path, got)
 		}
 	})
 }

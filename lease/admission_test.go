@@ -15,11 +15,11 @@ func TestAdmission_MixedLimits_EnforcesSmallestLimit(t *testing.T) {
 		want  bool
 	}{
 		{"a free lock", nil, 1, true},
-		{"exclusive beside exclusive", []uint32{1}, 1, false},
-		{"shared beside exclusive", []uint32{1}, 0, false},
-		{"exclusive beside shared", []uint32{0}, 1, false},
-		{"shared beside shared", []uint32{0, 0, 0}, 0, true},
-		{"a place left in a semaphore", []uint32{3, 3}, 3, true},
+		{"exclusive while held exclusively", []uint32{1}, 1, false},
+		{"shared while held exclusively", []uint32{1}, 0, false},
+		{"exclusive while shared", []uint32{0}, 1, false},
+		{"shared while shared", []uint32{0, 0, 0}, 0, true},
+		{"free slot in a semaphore", []uint32{3, 3}, 3, true},
 		{"a full semaphore", []uint32{3, 3, 3}, 3, false},
 		{"a higher limit does not lift the holders' own", []uint32{2, 2}, 5, false},
 		{"a lower limit counts for the one that has it", []uint32{5, 5}, 2, false},
@@ -41,7 +41,7 @@ func TestAdmission_MixedLimits_EnforcesSmallestLimit(t *testing.T) {
 			}
 			r.want(got, LockHeld)
 			if len(got.Holders) != len(c.held) || got.RetryAfter != 15*time.Second {
-				t.Fatalf("refusal tells %d holders, retry after %v", len(got.Holders), got.RetryAfter)
+				t.Fatalf("rejection reports %d holders and retry after %v, want all holders and 15s", len(got.Holders), got.RetryAfter)
 			}
 			r.want(r.do(renew("db", "new")), LeaseEnded) // a rejected acquire leaves no lease behind
 		})
@@ -137,7 +137,7 @@ func TestAdmission_SharedLock_EnforcesMaxHolders(t *testing.T) {
 	}
 	results, _ := s.Apply(2, 1, e)
 	if last := results[MaxHolders-1]; last.Code != OK {
-		t.Fatalf("reader %d refused: %s", MaxHolders, last.Code)
+		t.Fatalf("reader %d rejected: %s", MaxHolders, last.Code)
 	}
 	if over := results[MaxHolders]; over.Code != LockHeld || len(over.Holders) != MaxListedHolders {
 		t.Fatalf("reader %d: %q, %d holders listed", MaxHolders+1, over.Code, len(over.Holders))

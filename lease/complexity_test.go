@@ -134,7 +134,7 @@ func TestMultiLock_WaitersLeave_CostsSameAsSingleLock(t *testing.T) {
 		return *count / len(names) / waiters
 	}
 	if one, many := cost(maxMultiLockNames[:1]), cost(maxMultiLockNames); many > 3*one/2 {
-		t.Errorf("%d bytes for each place with %d names, %d with one", many, len(maxMultiLockNames), one)
+		t.Errorf("%d bytes per claim with %d names, %d with one", many, len(maxMultiLockNames), one)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestTombstones_AdversarialLeaseIDs_ChainsStayShort(t *testing.T) {
 			number = *older
 		}
 		if length > 32 {
-			t.Fatalf("a chain has %d of %d ends", length, list.len())
+			t.Fatalf("a chain has %d of %d tombstones, want at most 32", length, list.len())
 		}
 	}
 }

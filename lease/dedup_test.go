@@ -40,7 +40,7 @@ func TestSession_AcknowledgedResults_AreEvicted(t *testing.T) {
 	next.MinPendingSeq = next.Seq
 	r.wantHeld(r.apply(next)[0])
 	if n := countCachedResults(r.s); n != 1 {
-		t.Fatalf("%d answers remembered", n)
+		t.Fatalf("got %d cached results, want 1", n)
 	}
 	r.want(r.apply(old)[0], StaleCommand)
 	r.wantHeld(r.apply(next)[0])
@@ -61,7 +61,7 @@ func TestSession_CachedResults_AreBounded(t *testing.T) {
 	}
 	s.Apply(2, 1, e)
 	if n := countCachedResults(s); n != MaxSessionWindow {
-		t.Fatalf("%d answers remembered", n)
+		t.Fatalf("got %d cached results, want MaxSessionWindow", n)
 	}
 	if err := s.CheckInvariants(); err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func TestSession_UnusualSequenceNumbers_KeepInvariants(t *testing.T) {
 		}
 		r.tick(2 * SessionTimeout)
 		if n := countCachedResults(r.s); n != 0 {
-			t.Errorf("%+v: %d answers outlive their session", identity, n)
+			t.Errorf("%+v: %d cached results outlive their session", identity, n)
 		}
 	}
 }

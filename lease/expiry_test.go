@@ -96,7 +96,7 @@ func TestExpiry_UndeliveredGrant_UsesWaitingTTL(t *testing.T) {
 	r.advance(6 * time.Second)
 	claimed := r.wantHeld(r.do(acquire("db", "c", wait, ttl(time.Hour), attempt(1))))
 	if claimed.Remaining != time.Hour || claimed.Created {
-		t.Fatalf("the claim gives %v, made anew: %v", claimed.Remaining, claimed.Created)
+		t.Fatalf("got remaining %v, created %v; want 1h, false", claimed.Remaining, claimed.Created)
 	}
 	r.tick(time.Hour - 1)
 	r.wantHolders("db", "c")
@@ -155,7 +155,7 @@ func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
 		r.advance(9 * time.Second)
 		again := r.do(acquire("db", "s", wait, attempt(2), from(r.openSession("n2"))))
 		if again.Created {
-			t.Error("the waiter lost its place")
+			t.Error("the waiter lost its queue position")
 		}
 		for at := time.Duration(0); at < time.Minute; at += 3 * time.Second {
 			if at == freed && freed > 0 {

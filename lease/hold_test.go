@@ -34,7 +34,7 @@ func TestKeepAlive_ReportsStateOfEachLease(t *testing.T) {
 		{Code: LeaseMismatch},
 	}
 	if len(got) != len(want) {
-		t.Fatalf("%d answers for %d renewals", len(got), len(want))
+		t.Fatalf("got %d results for %d renewals", len(got), len(want))
 	}
 	for i := range want {
 		if got[i] != want[i] {
@@ -72,11 +72,11 @@ func TestDisconnect_LatestAttempt_SupersedesEarlierOnes(t *testing.T) {
 		{"hang-up at the latest sidecar", []uint64{1, 2}, []Command{disconnect("db", "a", 2, delivered, supersedesEarlier)}, false},
 		{"the hang-up before is noticed now", []uint64{1, 2}, []Command{disconnect("db", "a", 1, delivered, supersedesEarlier)}, true},
 		{"both, in order", []uint64{1, 2}, []Command{disconnect("db", "a", 1, delivered, supersedesEarlier), disconnect("db", "a", 2, delivered, supersedesEarlier)}, false},
-		{"both, the other way", []uint64{1, 2}, []Command{disconnect("db", "a", 2, delivered, supersedesEarlier), disconnect("db", "a", 1, delivered, supersedesEarlier)}, false},
+		{"both, in reverse order", []uint64{1, 2}, []Command{disconnect("db", "a", 2, delivered, supersedesEarlier), disconnect("db", "a", 1, delivered, supersedesEarlier)}, false},
 		{"one that was left before it was read", []uint64{2, 1}, []Command{disconnect("db", "a", 1)}, true},
 		{"the same, and then the hang-up", []uint64{2, 1}, []Command{disconnect("db", "a", 1), disconnect("db", "a", 2, delivered, supersedesEarlier)}, false},
 		{"three, the middle one", []uint64{1, 2, 3}, []Command{disconnect("db", "a", 2, delivered, supersedesEarlier)}, true},
-		{"a broken stream, noticed after the client went on elsewhere", []uint64{1, 2}, []Command{detach("db", "a", 1), disconnect("db", "a", 2, delivered, supersedesEarlier)}, true},
+		{"a broken stream, detected after the client resumed elsewhere", []uint64{1, 2}, []Command{detach("db", "a", 1), disconnect("db", "a", 2, delivered, supersedesEarlier)}, true},
 		{"held through another sidecar besides", []uint64{1, 1<<32 + 2, 3}, []Command{disconnect("db", "a", 3, delivered, supersedesEarlier)}, true},
 		{"the same, and then the hang-up there", []uint64{1, 1<<32 + 2, 3}, []Command{disconnect("db", "a", 3, delivered, supersedesEarlier), disconnect("db", "a", 1<<32+2, delivered, supersedesEarlier)}, false},
 		{"resumed elsewhere, closed there by the sidecar, and then the first hang-up", []uint64{1, 1<<32 + 2}, []Command{detach("db", "a", 1<<32+2), disconnect("db", "a", 1, delivered, supersedesEarlier)}, true},

@@ -31,14 +31,14 @@ func TestApply_DuplicateCommand_IsIdempotent(t *testing.T) {
 	first := r.apply(grant)[0]
 	r.advance(time.Second)
 	if again := r.apply(grant, grant); !reflect.DeepEqual(again, []Result{first, first}) {
-		t.Fatalf("answers differ: %+v %+v", first, again)
+		t.Fatalf("results differ: %+v, %+v", first, again)
 	}
 	released := r.apply(give)[0]
 	r.wantHeld(r.do(acquire("db", "b")))
 	r.restore() // cached results are part of the snapshot
 	got := r.apply(grant, give)
 	if !reflect.DeepEqual(got, []Result{first, released}) {
-		t.Fatalf("answers differ after all: %+v", got)
+		t.Fatalf("results differ from the originals: %+v", got)
 	}
 	r.wantHolders("db", "b")
 }

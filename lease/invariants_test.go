@@ -35,18 +35,18 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 		{"lease without a deadline in the order", func(s *State) { r := firstLease(s); s.deadlines.Delete(deadline{at: r.deadline, lease: r.id}) }},
 		{"lease that outlives its ttl", func(s *State) { r := firstLease(s); s.extend(&r, r.ttl+1) }},
 		{"lease without a ttl", func(s *State) { r := firstLease(s); r.ttl = 0; s.leases.Set(r) }},
-		{"lease ended with its deadline", func(s *State) { s.leases.Delete(firstLease(s).id) }},
-		{"lease with a place of nobody", func(s *State) {
+		{"lease deleted but its deadline kept", func(s *State) { s.leases.Delete(firstLease(s).id) }},
+		{"lease with a nonexistent claim", func(s *State) {
 			r := firstLease(s)
 			r.explicit, r.claims = true, r.claims.with(1<<40)
 			s.leases.Set(r)
 		}},
-		{"lease with one place twice", func(s *State) {
+		{"lease with a duplicate claim", func(s *State) {
 			r := firstLease(s)
 			r.explicit, r.claims = true, r.claims+r.claims
 			s.leases.Set(r)
 		}},
-		{"implicit lease without a place", func(s *State) { r := firstLease(s); r.claims = ""; s.leases.Set(r) }},
+		{"implicit lease without a claim", func(s *State) { r := firstLease(s); r.claims = ""; s.leases.Set(r) }},
 		{"place kept under another number", func(s *State) { s.claims.Set(1<<40, firstPlace(s)) }},
 		{"place from the future", func(s *State) { s.serial = 0 }},
 		{"token from the future", func(s *State) { s.token = firstToken }},
@@ -85,18 +85,18 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 			s.claims.Set(p.id, p)
 		}},
 		{"waiter in no queue", func(s *State) { p := s.nextWaiter(doc); s.queue.Delete(claimRef{doc, p.id}) }},
-		{"waiter for a name that nobody knows", func(s *State) { s.queue.Set(claimRef{resourceKey{Locks, "nowhere"}, 1}) }},
+		{"waiter for an unknown name", func(s *State) { s.queue.Set(claimRef{resourceKey{Locks, "nowhere"}, 1}) }},
 		{"free name in use", func(s *State) { s.idle.Set(1, doc) }},
 		{"free name lost", func(s *State) { s.idle.PopMin() }},
 		{"counts", func(s *State) { s.used.waiting++ }},
 		{"bytes", func(s *State) { s.used.bytes++ }},
 		{"recent end from the future", func(s *State) { s.tombstones.add(tombstone{at: s.clock + 1, reason: Expired}) }},
-		{"recent ends out of order", func(s *State) { s.tombstones.add(tombstone{reason: Expired}) }},
+		{"tombstones out of order", func(s *State) { s.tombstones.add(tombstone{reason: Expired}) }},
 		{"recent end in no chain", func(s *State) { clear(s.tombstones.buckets) }},
-		{"several locks at once, one held alone", func(s *State) {
+		{"multi-lock with only one lock held", func(s *State) {
 			s.grant([]claim{s.nextWaiter(resourceKey{Locks, "further"})})
 		}},
-		{"several locks at once, one forgotten", func(s *State) {
+		{"multi-lock with one lock missing", func(s *State) {
 			p := s.nextWaiter(resourceKey{Locks, "further"})
 			p.multiLock = false
 			s.claims.Set(p.id, p)

@@ -47,7 +47,7 @@ func TestLevel_Unsupported_ErrorNamesRequiredRelease(t *testing.T) {
 // A cluster has a feature level from its first entry.
 func TestLevel_NewCluster_StartsAtFirstLevel(t *testing.T) {
 	if level := New().Level(); level != 0 {
-		t.Errorf("level %d without a group", level)
+		t.Errorf("got level %d for a new state, want 0", level)
 	}
 	r := newFixture(t)
 	if r.tick(time.Second); r.s.Level() != 1 {

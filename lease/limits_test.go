@@ -263,7 +263,7 @@ func TestLimitReached_EachLimit_MatchesRejection(t *testing.T) {
 		refused := r.do(acquire("more", "more", func(c *Command) { c.Owner = strings.Repeat("o", MaxOwnerLen) }))
 		r.want(refused, TooManyLeases)
 		if got := r.s.LimitReached(); got != want || DescribeLimit(refused.Detail, refused.Max) != want {
-			t.Errorf("%q, want %q; refused with %+v", got, want, refused)
+			t.Errorf("got %q, want %q; rejected with %+v", got, want, refused)
 		}
 	}
 }

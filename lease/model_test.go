@@ -210,12 +210,12 @@ func (g *modelRunner) compareState() {
 	s, w := g.s, g.twin
 	if s.token != w.token || s.clock != w.clock || s.leases.Len() != len(w.leases) || s.claims.Len() != len(w.claims) ||
 		s.tombstones.len() != len(w.tombstones) || s.sessions.Len() != len(w.sessions) {
-		g.fatalf("%+v: %d places, token %d; the twin has %d leases, %d places, %d late ends, %d sessions, token %d", s.Counts(),
+		g.fatalf("%+v: %d claims, token %d; the model has %d leases, %d claims, %d tombstones, %d sessions, token %d", s.Counts(),
 			s.claims.Len(), s.token, len(w.leases), len(w.claims), len(w.tombstones), len(w.sessions), w.token)
 	}
 	for _, l := range w.leases {
 		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.explicit != l.explicit {
-			g.fatalf("lease %s: %+v, the twin's %+v", l.id, r, l)
+			g.fatalf("lease %s: got %+v, model has %+v", l.id, r, l)
 		}
 	}
 	for _, k := range allNames {
@@ -224,32 +224,32 @@ func (g *modelRunner) compareState() {
 		g.compareClaims(k, slices.Collect(s.queue.forResource(k)), w.claimsAt(k, false))
 	}
 	if len(w.values) != s.values.Len() {
-		g.fatalf("%d values, the twin has %d", s.values.Len(), len(w.values))
+		g.fatalf("got %d values, model has %d", s.values.Len(), len(w.values))
 	}
 	for name, want := range w.values {
 		if v, _ := s.values.Get(name); v.data != want.data || v.version != want.version || v.grantToken != want.grantToken {
-			g.fatalf("%s: value %+v, the twin's %+v", name, v, want)
+			g.fatalf("%s: got value %+v, model has %+v", name, v, want)
 		}
 	}
 	for lock, all := range w.rounds {
 		known, _ := s.rounds.Get(lock)
 		last := all[len(all)-1]
 		if l := known.latest; l.Name != last.name || l.State != last.how {
-			g.fatalf("%s: the last round is %+v, the twin's %+v", lock, l, last)
+			g.fatalf("%s: got last round %+v, model has %+v", lock, l, last)
 		}
 	}
 }
 
 func (g *modelRunner) compareClaims(k resourceKey, got []uint64, want []*modelClaim) {
 	if len(got) != len(want) {
-		g.fatalf("%s: %d places, the twin has %d", k.name, len(got), len(want))
+		g.fatalf("%s: got %d claims, model has %d", k.name, len(got), len(want))
 	}
 	for i, t := range want {
 		p, _ := g.s.claims.Get(got[i])
 		if p.lease != t.lease || p.token != t.token || p.expiresAt != max(t.until, t.abandonedAt) || p.endReason != t.ended || p.value != t.value ||
 			!slices.EqualFunc(p.attempts, t.attempts, func(a acquireAttempt, id uint64) bool { return a.id == id }) ||
 			p.anyNotified() != t.anyNotified() || p.notified != t.permanentlyNotified() || p.round.name() != t.round {
-			g.fatalf("%s: place %+v, the twin's %+v", k.name, p, *t)
+			g.fatalf("%s: got claim %+v, model has %+v", k.name, p, *t)
 		}
 	}
 }

@@ -329,7 +329,7 @@ func TestMultiLock_MassExpiry_ConstantCostPerClaim(t *testing.T) {
 		return *steps / len(names) / waiters
 	}
 	if one, many := cost(maxMultiLockNames[:1]), cost(maxMultiLockNames); many > 3*one {
-		t.Errorf("%d comparisons for each place with %d names, %d with one", many, len(maxMultiLockNames), one)
+		t.Errorf("%d comparisons per claim with %d names, %d with one", many, len(maxMultiLockNames), one)
 	}
 }
 

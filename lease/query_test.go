@@ -33,7 +33,7 @@ func TestQueryResource_ReturnsHoldersAndQueue(t *testing.T) {
 		t.Fatalf("%+v", w)
 	}
 	if r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db", Token: grant.Token + 9}).Code != StaleToken {
-		t.Fatal("a token of nobody is current")
+		t.Fatal("a token that was never granted is not reported as stale")
 	}
 }
 
@@ -99,7 +99,7 @@ func TestQuery_Invalid_IsRejected(t *testing.T) {
 	for _, q := range []Query{{}, {Kind: QueryResource}, {Kind: QueryResource, Space: Locks}, {Kind: QueryList, Space: Locks},
 		{Kind: QueryList, Limit: 5}, {Kind: QueryList, Space: Locks, Limit: MaxListLimit + 1}, {Kind: QueryLease}, {Kind: 77}} {
 		if s.Query(q).Code == OK {
-			t.Errorf("%+v is answered", q)
+			t.Errorf("query %+v succeeded, want an error", q)
 		}
 	}
 }

@@ -591,7 +591,7 @@ func (w *refModel) run(c *Command) Result {
 		}
 		return w.notHolderResult(l, k, 0)
 	}
-	panic("the twin knows no such operation")
+	panic("operation not supported by the reference model")
 }
 
 // store writes or deletes a value if the writer holds the lock and the preconditions are met.

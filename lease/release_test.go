@@ -273,7 +273,7 @@ func TestForceRelease_HolderReleases_FreesLock(t *testing.T) {
 		r.want(r.do(release("db", "s", token(grant.Token))), OK) // retry
 		r.wantHolders("db", "s")
 	})
-	t.Run("explicit, beside its own newer grant", func(t *testing.T) {
+	t.Run("explicit, with its own newer grant", func(t *testing.T) {
 		r := newFixture(t)
 		r.do(create("s"))
 		old := r.wantHeld(r.do(acquire("db", "s", limit(2))))

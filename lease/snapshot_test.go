@@ -189,7 +189,7 @@ func TestRestore_InvariantViolated_IsRejected(t *testing.T) {
 			s.resources[0].Set("free", n)
 			s.archives.Set(1, "")
 		}},
-		{"a lease that lacks one of its names", func(s *State) {
+		{"a lease that is missing one of its names", func(s *State) {
 			r, _ := s.leases.Get(id("pair"))
 			s.claims.Delete(r.claims.at(0))
 		}},
@@ -220,7 +220,7 @@ func TestSnapshot_RejectedCommands_ContainsNoErrorText(t *testing.T) {
 	for _, c := range []Command{acquire("bad name", "x"), acquire("b", "x"), acquire("a", "y"), release("a", "s"), renew("a", "s"),
 		forceRelease("a", 1), acquire("a", "z", extraNames("b")), onLease(OpRenewLease, "nobody"), acquire("a", "x", ttl(MaxTTL))} {
 		if got := r.do(c); got.Code == OK {
-			t.Errorf("not refused: %+v", c)
+			t.Errorf("not rejected: %+v", c)
 		}
 	}
 	texts := regexp.MustCompile(`[a-z]+ [a-z]+`).FindAll(snapshotBytes(t, r.s.Snapshot()), -1)

@@ -45,15 +45,15 @@ func TestTombstones_TakeLittleMemory(t *testing.T) {
 		}
 	}
 	if a := DefaultSettings().With(Settings{MaxBytes: 32 << 20}).MaxTombstones / uint64(TombstoneTTL/time.Second); a < 4900 { // docs/decide.md
-		t.Errorf("a group makes %d leases a second", a)
+		t.Errorf("a cluster sustains %d leases per second, want at least 4900", a)
 	}
 	before := memoryInUse()
 	for _, count := range []int{100_000, 262_144, 262_400, 500_000} {
 		fill(list.len(), count)
 		if each := (memoryInUse() - before) / uint64(count); each > tombstoneBytes {
-			t.Errorf("each of %d ends takes %d bytes, at most %d are expected", count, each, tombstoneBytes)
+			t.Errorf("each of %d tombstones takes %d bytes, want at most %d", count, each, tombstoneBytes)
 		} else {
-			t.Logf("each of %d ends takes %d bytes", count, each)
+			t.Logf("each of %d tombstones takes %d bytes", count, each)
 		}
 	}
 	for i := 500_000; i < 1_500_000; i++ { // as in a busy cluster
@@ -61,10 +61,10 @@ func TestTombstones_TakeLittleMemory(t *testing.T) {
 		list.evictBefore(Time(i - 499_999))
 	}
 	if each := (memoryInUse() - before) / uint64(list.len()); list.len() != 500_000 || each > tombstoneBytes {
-		t.Errorf("each of %d ends takes %d bytes", list.len(), each)
+		t.Errorf("each of %d tombstones takes %d bytes", list.len(), each)
 	}
 	if list.find(hashLease(id("1000000"))) == nil || list.find(hashLease(id("999999"))) != nil {
-		t.Error("the wrong ends are forgotten")
+		t.Error("the wrong tombstones were evicted")
 	}
 	list.evictBefore(Time(time.Hour))
 	if left := memoryInUse() - before; int64(left) > 100_000 {

@@ -13,7 +13,7 @@ import (
 )
 
 var update = flag.Bool("update", false,
-	"rewrite the answers in testdata/*.txt (and, of the next release, its snapshot) with what the state machine says now")
+	"regenerate the results in testdata/*.txt (and the next release's snapshot) from the current state machine")
 
 // TestTranscripts runs the scripts in testdata. An unindented line is a command, and the indented lines below it are
 // its expected output. The -update flag rewrites the output; review the diff before accepting it.

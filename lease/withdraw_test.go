@@ -226,6 +226,6 @@ func TestDisconnect_LeaseRenewalListedLock_KeepsIt(t *testing.T) {
 	places := r.do(onLease(OpRenewLease, "a")).Claims
 	r.do(disconnect("db", "a", 1))
 	if got := r.do(acquire("db", "b")); got.Code != LockHeld {
-		t.Errorf("a was told %+v, and b gets the lock by token %d", places, got.Token)
+		t.Errorf("a got %+v, but b was granted the lock with token %d", places, got.Token)
 	}
 }

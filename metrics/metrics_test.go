@@ -65,7 +65,7 @@ func wantLines(t *testing.T, text string, lines ...string) {
 	}
 	for _, line := range lines {
 		if !have[line] {
-			t.Errorf("exposition lacks the line %q", line)
+			t.Errorf("exposition is missing the line %q", line)
 		}
 	}
 	if t.Failed() {
@@ -134,7 +134,7 @@ func TestGauges_UnknownValue_IsOmitted(t *testing.T) {
 		"replica_age_seconds",
 		"leases_limit", "state_bytes_limit", "streams_limit", "connections_limit", "data_free_bytes", "data_size_bytes", "name_holders"} {
 		if strings.Contains(text, "sidelock_"+name+" ") || strings.Contains(text, "sidelock_"+name+"{") {
-			t.Errorf("%s is exposed though the node cannot tell it", name)
+			t.Errorf("%s is exposed although its value is unknown", name)
 		}
 	}
 	wantLines(t, text, `sidelock_raft_has_leader 0`)

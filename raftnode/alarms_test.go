@@ -106,7 +106,7 @@ func TestStatus_DiskHangs_ReportsNoOtherCause(t *testing.T) {
 			for _, o := range tc.hosts {
 				says := o.runningNode().Status().Health
 				if len(says.Causes) != 1 || !strings.HasPrefix(says.Causes[0], h.name+": the disk containing "+h.dir+" is stalled") {
-					t.Fatalf("%s says %+v", o.name, says)
+					t.Fatalf("%s: got health %+v, want a stalled disk as the only cause", o.name, says)
 				}
 			}
 		}

@@ -129,7 +129,7 @@ func (l *appliedLog) replay(onEntry func(index uint64, s *lease.State)) *logRepl
 			l.t.Fatalf("index %d: %v", i, err)
 		}
 		if d, ok := l.digests[i]; ok && d != stateDigest(r.state) {
-			l.t.Errorf("index %d: the log told again comes to another state", i)
+			l.t.Errorf("index %d: replaying the log produced a different state", i)
 		}
 		if onEntry != nil {
 			onEntry(i, r.state)
@@ -196,7 +196,7 @@ func (r *logReplay) checkResponse(op *clientOp) error {
 	want := op.out.Result
 	e, ok := r.entries[want.Index]
 	if !ok {
-		return fmt.Errorf("answered from index %d, which nobody applied", want.Index)
+		return fmt.Errorf("response has index %d, which no node applied", want.Index)
 	}
 	logged := lease.Result{}
 	for k, res := range r.results[want.Index] {
@@ -209,7 +209,7 @@ func (r *logReplay) checkResponse(op *clientOp) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("answered from index %d:\n got %+v\n log %+v", want.Index, want, logged)
+	return fmt.Errorf("response at index %d:\n got %+v\n log %+v", want.Index, want, logged)
 }
 
 // clientVisibleResult returns the result that a sidecar reports for an acquire whose last command had result r. The

@@ -40,7 +40,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 		tc.sleep(latency - 10*time.Millisecond)
 		select {
 		case out := <-result:
-			t.Errorf("answered before the sync: %+v", out)
+			t.Errorf("got a response before the sync: %+v", out)
 		default:
 		}
 		for _, h := range tc.hosts {
@@ -49,7 +49,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 			}
 		}
 		if now := slow.runningNode().Status(); now.CommitIndex != status.CommitIndex || now.AppliedIndex != status.AppliedIndex {
-			t.Errorf("the status says committed %d, applied %d before the sync", now.CommitIndex, now.AppliedIndex)
+			t.Errorf("status advanced to committed %d, applied %d before the sync", now.CommitIndex, now.AppliedIndex)
 		}
 		tc.sleep(20 * time.Millisecond)
 		select {
@@ -58,7 +58,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 				t.Errorf("%+v", out)
 			}
 		default:
-			t.Error("no answer after the sync")
+			t.Error("no response after the sync")
 		}
 	})
 }

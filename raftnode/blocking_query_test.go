@@ -43,7 +43,7 @@ func TestQueryChange_ReturnsOnChangeButNotOnRenewal(t *testing.T) {
 					t.Fatalf("%s: %+v %v", tc.hosts[i].name, p.a.Info, p.err)
 				}
 				if took := p.back.Sub(changed); took < 0 || took > 200*time.Millisecond {
-					t.Errorf("%s, consistency %d: answered %v after the change", tc.hosts[i].name, how, took)
+					t.Errorf("%s, consistency %d: responded %v after the change, want within 200ms", tc.hosts[i].name, how, took)
 				}
 			}
 		}
@@ -59,7 +59,7 @@ func TestQueryChange_ReturnsOnChangeButNotOnRenewal(t *testing.T) {
 		begin = time.Now()
 		if a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index+1000,
 			30*time.Second); err != nil || a.Info == nil || time.Since(begin) > time.Second {
-			t.Errorf("an index of another group: %v %v", time.Since(begin), err)
+			t.Errorf("query with an index from another cluster: took %v, error %v", time.Since(begin), err)
 		}
 		begin = time.Now()
 		a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index, 30*time.Second)
@@ -83,7 +83,7 @@ func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
 			n, start := tc.hosts[i].runningNode(), time.Now()
 			if _, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, max(1, last), 5*time.Second); err != nil ||
 				time.Since(start) < 5*time.Second {
-				t.Errorf("before change %d: answered after %v, %v", i, time.Since(start), err)
+				t.Errorf("before change %d: responded after %v, error %v", i, time.Since(start), err)
 			}
 			changed := make(chan time.Time, 1)
 			go func() {
@@ -95,7 +95,7 @@ func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
 			}()
 			a, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, max(1, last), 30*time.Second)
 			if late := time.Since(<-changed); err != nil || late > 200*time.Millisecond {
-				t.Errorf("change %d: answered %v later, %v", i, late, err)
+				t.Errorf("change %d: responded %v later, error %v; want success within 200ms", i, late, err)
 			}
 			last, _ = a.LastChange()
 		}
@@ -158,7 +158,7 @@ func TestIsLeader_AfterResignation_IsFalse(t *testing.T) {
 			t.Fatalf("leads: %v for %v", ok, valid)
 		}
 		if _, _, ok := other.runningNode().IsLeader("e"); ok {
-			t.Error("a sidecar says that another's candidate is its own")
+			t.Error("IsLeader = true for another node's candidate, want false")
 		}
 		tc.isolate(h) // the resignation cannot even be sent
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
@@ -168,7 +168,7 @@ func TestIsLeader_AfterResignation_IsFalse(t *testing.T) {
 			t.Fatal("it was carried")
 		}
 		if _, _, ok := h.runningNode().IsLeader("e"); ok {
-			t.Error("it may have been given up, and the sidecar says that it leads")
+			t.Error("IsLeader = true although leadership may have been released, want false")
 		}
 		tc.net.HealAll()
 		tc.awaitReady()

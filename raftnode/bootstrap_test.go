@@ -61,7 +61,7 @@ func TestBootstrap_DowngradeBeforeFirstLeader_Serves(t *testing.T) {
 		n := openSingleNode(t, root)
 		time.Sleep(5 * time.Second)
 		if n.Level() != lease.NewestLevel() {
-			t.Errorf("the group has the level %d: %s", n.Level(), n.Status().NotReadyReason)
+			t.Errorf("got feature level %d, want the newest: %s", n.Level(), n.Status().NotReadyReason)
 		}
 		if err := n.Close(context.Background()); err != nil {
 			t.Error(err)

@@ -396,14 +396,14 @@ func (h *clientHistory) check(t *testing.T, l *appliedLog) *historyChecker {
 	replayed := l.replay(func(index uint64, s *lease.State) {
 		for _, r := range states[index] {
 			if want := s.QueryAt(r.query, r.result.Now); !reflect.DeepEqual(formatQueryResult(want), formatQueryResult(r.result)) {
-				t.Errorf("%s answered %+v at index %d, where %+v is right", r.host, r.result.Info, index, want.Info)
+				t.Errorf("%s: got %+v at index %d, want %+v", r.host, r.result.Info, index, want.Info)
 			}
 		}
 		delete(states, index)
 	})
 	for index, rs := range states {
 		if index != 0 {
-			t.Errorf("%d answers from index %d, which nobody applied", len(rs), index)
+			t.Errorf("%d responses have index %d, which no node applied", len(rs), index)
 		}
 	}
 	v := &historyChecker{t: t, history: h, replay: replayed}
@@ -445,7 +445,7 @@ func (v *historyChecker) checkResponsesMatchLog() {
 		}
 		margin := max(5*time.Millisecond, c.out.TTL/500)
 		if c.out.Code == lease.OK && c.out.State == lease.Holding && c.out.ValidFor == 0 && c.out.Remaining > margin {
-			v.t.Errorf("%v of %s on %s at %s: told that it holds when its lease could have expired\n%s", c.op, c.lease, c.name,
+			v.t.Errorf("%v of %s on %s at %s: reported as held when its lease could have expired\n%s", c.op, c.lease, c.name,
 				c.host, v.describeLease(c.lease))
 		}
 		if err := v.replay.checkResponse(c); err != nil {
@@ -493,10 +493,10 @@ func (v *historyChecker) checkFailedOpsHadNoEffect() {
 			continue
 		}
 		if c.op == lease.OpRelease && surplus[c.lease] > 0 {
-			v.t.Errorf("release of %s at %s was answered %v, but the log has it", c.lease, c.host, c.err)
+			v.t.Errorf("release of %s at %s returned %v, but it is in the log", c.lease, c.host, c.err)
 		}
 		if res, did := applied[c.marker]; did {
-			v.t.Errorf("%v of %s at %s was answered %v, but the log has it with %q, standing %d", c.op, c.lease, c.host, c.err,
+			v.t.Errorf("%v of %s at %s returned %v, but it is in the log with code %q, state %d", c.op, c.lease, c.host, c.err,
 				res.Code, res.State)
 		}
 	}
@@ -547,7 +547,7 @@ func (v *historyChecker) checkNoEarlyExpiry() {
 				v.t.Errorf("%s was renewed at index %d and had expired at %d", e.Lease, c.out.Index, e.index)
 			}
 			if safe := c.returnedAt.Add(c.out.ValidFor); c.out.ValidFor > 0 && e.at.Before(safe) {
-				v.t.Errorf("%s expired %v before the time it was told\n%s", e.Lease, safe.Sub(e.at), v.describeLease(e.Lease))
+				v.t.Errorf("%s expired %v before the deadline reported to its client\n%s", e.Lease, safe.Sub(e.at), v.describeLease(e.Lease))
 			}
 			if !c.waits {
 				if safe := c.sentAt.Add(c.out.TTL - maxClockDrift(c.out.TTL)); e.at.Before(safe) {
@@ -667,7 +667,7 @@ func (v *historyChecker) checkIdempotentAcquire() {
 	}
 	for _, c := range v.history.calls {
 		if c.err == nil && c.out.Code == lease.OK && c.out.Token != 0 && granted[c.lease] != c.out.Token {
-			v.t.Errorf("%s was told token %d and has %d", c.lease, c.out.Token, granted[c.lease])
+			v.t.Errorf("%s: client got token %d, want %d", c.lease, c.out.Token, granted[c.lease])
 		}
 	}
 }
@@ -708,7 +708,7 @@ func (v *historyChecker) checkNoGrantAfterTimeout() {
 	}
 	for _, e := range v.replay.events {
 		if at, ok := out[e.Lease]; ok && at > 0 && e.index > at && e.Kind == lease.EventGranted {
-			v.t.Errorf("%s was told at index %d that its wait is over, and was granted at %d\n%s", e.Lease, at, e.index,
+			v.t.Errorf("%s: wait was reported as over at index %d, but the lock was granted at %d\n%s", e.Lease, at, e.index,
 				v.replay.describeLease(e.Lease))
 		}
 	}
@@ -742,7 +742,7 @@ func (v *historyChecker) checkLinearizableReads() {
 			}
 		default:
 			if low := lowest(r); r.result.Index < low {
-				v.t.Errorf("a default read at %s answered as of index %d, though %d had been acknowledged", r.host, r.result.Index,
+				v.t.Errorf("a default read at %s returned index %d, although %d had been acknowledged", r.host, r.result.Index,
 					low)
 			}
 		}

@@ -62,11 +62,11 @@ func TestSplitBrain_CloneReachesOriginal_CloneExits(t *testing.T) {
 					}
 				}
 				if took := time.Since(met); took > 15*time.Second {
-					t.Errorf("the copy ended after %v", took)
+					t.Errorf("the clone exited after %v, want within 15s", took)
 				}
 				tc.sleep(10 * time.Second)
 				if tc.leader() == nil {
-					t.Fatal("the original group has no Raft leader")
+					t.Fatal("the original cluster has no Raft leader")
 				}
 				tc.mustAcquire(tc.leader(), lockCommand("afterwards", "afterwards", time.Hour, 1))
 				if _, err := other.hosts[0].tryStart(); err == nil || !strings.Contains(err.Error(), "--cluster-name") {

@@ -57,15 +57,15 @@ func TestClusterName_AddressReused_DeploymentsStayApart(t *testing.T) {
 		tc.sleep(2 * time.Second)
 		other := tc.startNeighborCluster("staging", dead.name, "s2", "s3")
 		defer other.stopHosts()
-		other.eventually(20*time.Second, "the new deployment has a group", func() bool { return other.leader() != nil })
+		other.eventually(20*time.Second, "the new deployment elects a leader", func() bool { return other.leader() != nil })
 		tc.sleep(20 * time.Second)
 		group := tc.leader().runningNode().Status()
 		if len(group.Members) != 3 || group.ClusterName != "production" {
-			t.Errorf("the old group: %+v", group)
+			t.Errorf("unexpected status of the old cluster: %+v", group)
 		}
 		for _, h := range other.hosts {
 			if st := h.runningNode().Status(); st.ClusterID == group.ClusterID || !st.Ready || len(st.Members) != 3 {
-				t.Errorf("the new group: %+v", st)
+				t.Errorf("unexpected status of the new cluster: %+v", st)
 			}
 		}
 	}, withThreeVoters(2), withClusterName("production"))
@@ -88,7 +88,7 @@ func TestClusterName_RollingIntroduction_KeepsCluster(t *testing.T) {
 		wrong.stop()
 		wrong.configure = func(c *Config) { c.ClusterName = "produktion" }
 		wrong.start()
-		tc.eventually(10*time.Second, "the refusal is told", func() bool {
+		tc.eventually(10*time.Second, "the rejection is reported", func() bool {
 			st := wrong.runningNode().Status()
 			return !st.Ready && st.Leader == nil && strings.Contains(st.NotReadyReason, "give both the same --cluster-name")
 		})

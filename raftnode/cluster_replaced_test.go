@@ -25,10 +25,10 @@ func TestClusterReplaced_WhileRaftStarts_NodeExits(t *testing.T) {
 		n.membership.ReplacedBy(mine, peer.Hello{Identity: peer.Identity{ClusterID: "other", Ancestors: []string{mine}}})
 		tc.sleep(5 * time.Second)
 		if n.replica.Instance() != nil && n.self.Cluster() != mine {
-			t.Errorf("a member with a log of cluster %s says that it is of cluster %s", mine, n.self.Cluster())
+			t.Errorf("a member with a log from cluster %s reports cluster %s", mine, n.self.Cluster())
 		}
 		if len(agent.fatalErrs) != 1 {
-			t.Error("the node goes on")
+			t.Error("the node did not exit with exactly one fatal error")
 		}
 	}, withThreeVoters(0), func(tc *testCluster) {
 		tc.tune = func(*raft.Config) {
@@ -59,7 +59,7 @@ func TestClusterReplaced_NonVoterKilledAfterFirstEntries_Exits(t *testing.T) {
 		n.membership.ReplacedBy(mine, peer.Hello{Identity: peer.Identity{ClusterID: "other", Ancestors: []string{mine}}})
 		tc.sleep(time.Millisecond)
 		if n.self.Cluster() != mine || len(spare.fatalErrs) != 1 {
-			t.Errorf("a node with a log of cluster %s goes on in cluster %s", mine, n.self.Cluster())
+			t.Errorf("a node with a log from cluster %s kept running in cluster %s", mine, n.self.Cluster())
 		}
 	}, withThreeVoters(1))
 }

@@ -62,7 +62,7 @@ func TestMembership_CompactedLog_ReplacesDeadVoters(t *testing.T) {
 
 		logs, _, _ := fresh.runningNode().dir.RaftStores()
 		if first, err := logs.FirstIndex(); err != nil || first < 10 {
-			t.Fatalf("the log of the new member begins at %d (%v): it was sent no snapshot", first, err)
+			t.Fatalf("the new member's log starts at %d (%v), so it received no snapshot", first, err)
 		}
 		dead.start()
 		tc.awaitRoles(20*time.Second, 3, 0, 1)

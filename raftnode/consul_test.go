@@ -122,7 +122,7 @@ func TestConsulHolder_NoQuorum_DetectsLossInTime(t *testing.T) {
 		}
 		<-lost
 		if after := time.Since(start); after < consulTTL/2-time.Second || after > consulTTL+time.Second {
-			t.Errorf("the holder heard of the loss after %v, with a TTL of %v", after, consulTTL)
+			t.Errorf("the holder detected the loss after %v, with a TTL of %v", after, consulTTL)
 		}
 	}, withHTTPAPI)
 }
@@ -136,7 +136,7 @@ func TestConsulHolder_MachineSuspended_DetectsLossImmediately(t *testing.T) {
 		start := time.Now()
 		<-lost
 		if after := time.Since(start); after > time.Second {
-			t.Errorf("the holder heard of the loss %v after its machine went on", after)
+			t.Errorf("the holder detected the loss %v after its machine resumed, want within 1s", after)
 		}
 	}, withHTTPAPI)
 }
@@ -192,7 +192,7 @@ func TestConsulHolder_RestartWithoutQuorum_DetectsLossInTime(t *testing.T) {
 		tc.hosts[0].start()
 		<-lost
 		if after := time.Since(start); after > 14*time.Second {
-			t.Errorf("the holder heard of the loss after %v, with a lock-delay of 15s", after)
+			t.Errorf("the holder detected the loss after %v, with a lock-delay of 15s", after)
 		}
 	}, withHTTPAPI)
 }

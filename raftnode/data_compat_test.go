@@ -14,7 +14,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-var update = flag.Bool("update", false, "write testdata/data/unreleased anew")
+var update = flag.Bool("update", false, "regenerate testdata/data/unreleased")
 
 const (
 	releasedDataDir   = "testdata/data" // contains one directory per release
@@ -62,7 +62,7 @@ func checkArchivedData(t *testing.T, file string) {
 	}
 	runCluster(t, len(nodes), func(tc *testCluster) {
 		if got := tc.dumpState(); got != string(want) {
-			t.Errorf("the group says\n%s\nand said before\n%s", got, want)
+			t.Errorf("got cluster state\n%s\nwant\n%s", got, want)
 		}
 		tc.exercisePopulatedState()
 	}, func(tc *testCluster) {

@@ -19,11 +19,11 @@ func (tc *testCluster) crashLeaderDuringDemotion() (leader, demoted *testHost) {
 		m := spare.replica.Instance()
 		return m != nil && m.Raft.AppliedIndex() == old.Raft.LastIndex()
 	}
-	tc.eventually(5*time.Second, "the spare has caught up", caughtUp)
+	tc.eventually(5*time.Second, "the non-voter has caught up", caughtUp)
 	if err := old.Raft.AddVoter(spare.raftID(), raft.ServerAddress(spare.raftID()), 0, 0).Error(); err != nil {
 		tc.t.Fatal(err)
 	}
-	tc.eventually(5*time.Second, "the spare knows that it votes", caughtUp)
+	tc.eventually(5*time.Second, "the non-voter learns of its promotion", caughtUp)
 	tc.sleep(100 * time.Millisecond)
 	for _, h := range tc.hosts {
 		if h != leader && h != demoted {

@@ -18,7 +18,7 @@ func (h *testHost) wantRollbackError() {
 			h.cluster.t.Errorf("it does not say what to do: %v", err)
 		}
 	case <-time.After(20 * time.Second):
-		h.cluster.t.Errorf("it goes on: %+v", h.runningNode().Status())
+		h.cluster.t.Errorf("the node is still running: %+v", h.runningNode().Status())
 	}
 }
 
@@ -62,7 +62,7 @@ func TestDiskRollback_SingleNodeBackup_IsDetectedByPeers(t *testing.T) {
 				h.wantRollbackError()
 				h.stop()
 				if <-granted {
-					t.Error("it granted a lock beside the others")
+					t.Error("the node granted a lock independently of the cluster")
 				}
 			}, func(tc *testCluster) { tc.configure = func(c *Config) { c.Voters = 3 } })
 		})

@@ -122,7 +122,7 @@ func checkWatchers(tc *testCluster, watchers []*eventWatcher) {
 		delete(asked, index)
 	})
 	if len(asked) > 0 {
-		t.Errorf("states of %d indexes that nobody applied", len(asked))
+		t.Errorf("got states for %d indexes that no node applied", len(asked))
 	}
 	events, states, spans := 0, 0, 0
 	for _, f := range watchers {
@@ -136,7 +136,7 @@ func checkWatchers(tc *testCluster, watchers []*eventWatcher) {
 	t.Logf("%d watchers, %d spans, %d states, %d events, %d in the log, %d restores", len(watchers), spans, states, events,
 		len(replayed.events), tc.restores)
 	if events < len(watchers)*len(replayed.events)/10 || len(replayed.events) < 100 || tc.restores == 0 || states <= len(watchers) {
-		t.Error("too little happened for this to tell anything")
+		t.Error("too little activity for a meaningful test")
 	}
 }
 

@@ -76,7 +76,7 @@ func TestExpiry_RepeatedFailovers_DoNotRestartTTL(t *testing.T) {
 				}
 				d.changes++
 			}
-			tc.eventually(ttl, "the lease ends", func() bool { l := tc.leader(); return l != nil && l.runningNode().Counts().Leases == 0 })
+			tc.eventually(ttl, "the lease expires", func() bool { l := tc.leader(); return l != nil && l.runningNode().Counts().Leases == 0 })
 			close(stop)
 			d.without = <-without
 			all = append(all, d)
@@ -96,7 +96,7 @@ func TestExpiry_RepeatedFailovers_DoNotRestartTTL(t *testing.T) {
 			}
 			took, limit := at.Sub(d.sent), ttl+time.Second+d.without+time.Duration(d.changes)*maxTimeLostPerFailover
 			if took > limit || took < ttl {
-				t.Errorf("%s ended after %v, at most %v with %v without a leader", d.id, took, limit, d.without)
+				t.Errorf("%s expired after %v, want between its TTL and %v (%v without a leader)", d.id, took, limit, d.without)
 			}
 		}
 	})
@@ -114,7 +114,7 @@ func TestExpiry_StableLeader_ExpiresAtTTL(t *testing.T) {
 			at, ok := tc.expiredAt(leaseIDFor(who))
 			took := at.Sub(sent)
 			if !ok || took < 5*time.Second-5*time.Millisecond-5*time.Millisecond || took > 5*time.Second+50*time.Millisecond {
-				t.Errorf("rate %v: it ended after %v", rate, took)
+				t.Errorf("rate %v: lease expired after %v, want about 5s", rate, took)
 			}
 		}
 	})
@@ -185,7 +185,7 @@ func TestValidFor_ClockSkew_NeverOutlivesLease(t *testing.T) {
 			tc.sleep(12 * time.Second)
 			at, ok := tc.expiredAt(leaseIDFor(who))
 			if !ok || !told.Before(at) {
-				t.Errorf("told to be good until %v, it ended at %v", told, at)
+				t.Errorf("lease was reported valid until %v, but expired at %v", told, at)
 			}
 			if out.ValidFor < 9*time.Second {
 				t.Errorf("a lease of 10 s is good for only %v", out.ValidFor)
@@ -219,7 +219,7 @@ func TestApply_EntryStampedInOtherTerm_IsIgnored(t *testing.T) {
 			t.Fatal(err)
 		}
 		if results, _ := future.Response().([]lease.Result); results != nil {
-			t.Errorf("an entry of another term was answered %+v", results)
+			t.Errorf("entry from another term: got results %+v, want nil", results)
 		}
 		if info := tc.lockInfo("l"); info.HolderCount != 1 || info.Holders[0].ExpiresIn < 2*time.Second {
 			t.Errorf("an entry of another term had an effect: %+v", info.Holders)
@@ -287,7 +287,7 @@ func TestQuery_LeaderDiskStalls_DoesNotOverstateValidity(t *testing.T) {
 			}
 		}
 		if end, ok := tc.expiredAt(leaseIDFor("a")); !ok || end.Before(latest) {
-			t.Errorf("the lease ended %s before a read said that it would", latest.Sub(end))
+			t.Errorf("the lease expired %s earlier than a read reported", latest.Sub(end))
 		}
 	}, func(tc *testCluster) {
 		tc.configureDeps = func(d *Deps) {

@@ -28,7 +28,7 @@ func TestReady_OneVoterStaysDead_OthersAreReady(t *testing.T) {
 				return st.Ready && st.RolloutBlocker == ""
 			})
 			if st := h.runningNode().Status(); st.Health.State != Degraded || !st.Health.Available {
-				t.Errorf("%s says %+v", h.name, st.Health)
+				t.Errorf("%s: got health %+v, want degraded but available", h.name, st.Health)
 			}
 		}
 	})
@@ -44,7 +44,7 @@ func TestReady_ReplicaCatchesUpLater_StatusAgrees(t *testing.T) {
 		for range 20_000 {
 			tc.sleep(time.Millisecond)
 			if st := wiped.runningNode().Status(); st.Ready && strings.Contains(st.Health.Message, "has not caught up") {
-				t.Fatalf("it is ready, and says %q", st.Health.Message)
+				t.Fatalf("the node is ready, but reports %q", st.Health.Message)
 			}
 		}
 		if role := tc.roles()[wiped.name]; role != Voter {
@@ -160,12 +160,12 @@ func TestDataDirectory_TwoOfThreeDeleted_AreReplacedInTurn(t *testing.T) {
 			}
 			tc.sleep(10 * time.Second)
 			if st := intact.runningNode().Status(); st.HealthyVoters < 2 {
-				t.Fatalf("both were let go at once: %+v", st)
+				t.Fatalf("both voters were removed concurrently: %+v", st)
 			}
 			ended.killWithoutData()
 			ended.startWithEmptyDisk()
 		}
-		tc.eventually(time.Minute, "the group is healthy", func() bool {
+		tc.eventually(time.Minute, "the cluster is healthy", func() bool {
 			st := intact.runningNode().Status()
 			return st.Health.State == Healthy && st.Voters == 3
 		})
@@ -189,10 +189,10 @@ func TestDataDirectory_OneOfThreeDeleted_IsDegradedUntilReplaced(t *testing.T) {
 		tc.eventually(time.Minute, "the vote to be gone", func() bool { return intact.runningNode().Status().Voters == 2 })
 		tc.sleep(time.Minute)
 		if h := intact.runningNode().Status().Health; h.State != Degraded || !strings.Contains(h.Text(), "the cluster has 2 voters") {
-			t.Errorf("with two voters it says %+v", h)
+			t.Errorf("with two voters: got health %+v, want degraded", h)
 		}
 		deleted.startWithEmptyDisk()
-		tc.eventually(time.Minute, "the group to be healthy", func() bool {
+		tc.eventually(time.Minute, "the cluster is healthy", func() bool {
 			st := intact.runningNode().Status()
 			if st.Health.State == Healthy && st.Voters != 3 {
 				t.Fatalf("healthy with %d voters: %+v", st.Voters, st.Health)
@@ -216,7 +216,7 @@ func TestDisksLost_TwoOfThree_AllSuggestRecovery(t *testing.T) {
 		tc.sleep(5 * time.Second)
 		tc.hosts[2].start()
 		for _, h := range tc.hosts {
-			tc.eventually(20*time.Second, h.name+" says it", func() bool {
+			tc.eventually(20*time.Second, h.name+" reports the expected health", func() bool {
 				report := h.runningNode().Status().Health
 				return report.State == Unavailable && strings.Contains(report.Text(), "n1 and n2 have lost their data") &&
 					strings.Contains(report.Text(), "`sidelock recover` with the data of n3")
@@ -304,7 +304,7 @@ func TestStatus_LimitReached_ReportsFull(t *testing.T) {
 		tc.mustSubmit(tc.hosts[0], lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxLeases: lease.MinLeaseLimit}})
 		for _, want := range []health.State{Full, Healthy} {
 			for _, h := range tc.hosts {
-				tc.eventually(5*time.Second, h.name+" says "+string(want), func() bool {
+				tc.eventually(5*time.Second, h.name+" reports "+string(want), func() bool {
 					return h.runningNode().Status().Health.State == want
 				})
 			}

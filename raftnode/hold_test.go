@@ -60,7 +60,7 @@ func TestHold_LastsUntilClientDisconnects(t *testing.T) {
 			}
 			hold.Close(disconnectWhileHolding)
 			ended := time.Now()
-			tc.wantGrant(next, time.Second, "the next in line")
+			tc.wantGrant(next, time.Second, "the next waiter")
 			if took := time.Since(ended); took > 200*time.Millisecond {
 				t.Errorf("%s: the next was granted after %v", h.name, took)
 			}
@@ -163,7 +163,7 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 					t.Errorf("granted only %v after the holder's deadline", late)
 				}
 				if !jeopardy || inJeopardy != 2 {
-					t.Errorf("the holder was told of its jeopardy: %v; counted: %d holds, want 2", jeopardy, inJeopardy)
+					t.Errorf("holder notified of jeopardy: %v, want true; got %d holds in jeopardy, want 2", jeopardy, inJeopardy)
 				}
 				hold.Close(disconnectWhileHolding)
 				chief.Close(disconnectWhileHolding)
@@ -215,12 +215,12 @@ func TestHold_ClosedBySidecar_IsNotReleased(t *testing.T) {
 			}
 			again := tc.mustOpenHold(tc.hosts[(i+1)%3], lockCommand(name, "second"+name, time.Minute, 5), -1)
 			if now := again.State(); now.ClaimState != lease.Waiting || now.Position != 1 {
-				t.Errorf("its place in line is %+v", now)
+				t.Errorf("got state %+v, want waiting at position 1", now)
 			}
 			resumed.Close(disconnectWhileHolding)
 			tc.awaitHoldState(again, lease.Holding, time.Second, "the second's turn")
 			again.Close(disconnectWhileHolding)
-			tc.wantGrant(last, time.Second, "the last in line")
+			tc.wantGrant(last, time.Second, "the last waiter")
 		}
 	})
 }
@@ -292,7 +292,7 @@ func TestHold_ResumedElsewhere_OutlivesFirstStream(t *testing.T) {
 		tc.mustOpenHold(first, c, -1).Close(disconnectWhileHolding)
 		tc.sleep(time.Second)
 		if now := resumed.State(); now.ClaimState != lease.Holding || tc.lockInfo("l").HolderCount != 1 {
-			t.Errorf("the stream of another sidecar has ended, and the hold is %+v", now)
+			t.Errorf("after another sidecar's stream closed: got hold %+v, want it to be the only holder", now)
 		}
 		resumed.Close(disconnectWhileHolding)
 		tc.eventually(time.Second, "the lock is free", func() bool { return tc.lockInfo("l").HolderCount == 0 })
@@ -438,7 +438,7 @@ func TestHold_OlderStreamCloses_KeepsLeadership(t *testing.T) {
 		first.Close(disconnectWhileHolding)
 		for range 20 {
 			if _, _, ok := h.runningNode().IsLeader("e"); !ok {
-				t.Fatal("the sidecar says that none leads")
+				t.Fatal("IsLeader = false, want true")
 			}
 			tc.sleep(time.Second)
 		}

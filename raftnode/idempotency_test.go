@@ -70,11 +70,11 @@ func TestIdempotent_RetryAfterUnknownOutcome_AppliesOnce(t *testing.T) {
 			out, err := f.runningNode().Acquire(timeoutCtx(600*time.Millisecond), lockCommand("l", who, time.Minute, uint64(2*i)), 0)
 			tc.net.HealAll()
 			if errorCode(err) != OutcomeUnknown {
-				t.Fatalf("without an answer: %+v %v", out, err)
+				t.Fatalf("without a response: got %+v, %v; want OutcomeUnknown", out, err)
 			}
 			tc.awaitReady()
 			if out := tc.mustAcquire(tc.hosts[i%3], lockCommand("l", who, time.Minute, uint64(2*i+1))); out.Created {
-				t.Error("the first attempt had no effect, so this tells nothing")
+				t.Error("the first attempt had no effect, so the test is inconclusive")
 			}
 			tc.mustRelease(f, "l", who)
 		}

@@ -24,7 +24,7 @@ func (tc *testCluster) joinClusterWithoutQuorum(configureDeps func(*Deps)) (fres
 	}
 	tc.configureDeps = configureDeps
 	fresh = tc.joinNode("n4", nil)
-	tc.eventually(5*time.Second, "the new sidecar asks the group", func() bool { return fresh.runningNode().self.Cluster() != "" })
+	tc.eventually(5*time.Second, "the new sidecar discovers the cluster", func() bool { return fresh.runningNode().self.Cluster() != "" })
 	return fresh, survivor
 }
 

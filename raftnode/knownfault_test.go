@@ -20,17 +20,17 @@ func TestKnownFault_PausedVM_ClocksStop_HoldIsLostInTime(t *testing.T) {
 		tc.isolate(paused)
 		paused.clock.setRate(0)
 		tc.sleep(time.Minute)
-		tc.wantGrant(next, time.Second, "the next in line")
+		tc.wantGrant(next, time.Second, "the next waiter")
 		paused.clock.setRate(1)
 		begin := time.Now()
 		if now := hold.State(); now.ClaimState == lease.Holding {
-			t.Errorf("another has the lock, and this sidecar says: held, valid for %v", now.ValidFor)
+			t.Errorf("another client holds the lock, but this sidecar reports it as held for %v", now.ValidFor)
 		}
 		tc.net.HealAll()
 		for hold.State().ClaimState == lease.Holding && time.Since(begin) < time.Minute {
 			tc.sleep(time.Millisecond)
 		}
-		t.Logf("two holders for %v after the machine went on", time.Since(begin))
+		t.Logf("two holders for %v after the machine resumed", time.Since(begin))
 		hold.Close(disconnectWhileHolding)
 	})
 }

@@ -113,7 +113,7 @@ func TestPods_AllReplacedWhileJobRuns_BootstrapsNewCluster(t *testing.T) {
 				gone.Wait()
 				fresh := tc.startThreePods(dns)
 				tc.wantLeader(limit, fresh)
-				tc.eventually(30*time.Second, "the job uses the new group", func() bool {
+				tc.eventually(30*time.Second, "the job uses the new cluster", func() bool {
 					out, err := job.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("nightly", "job", time.Hour, 1), 0)
 					return err == nil && out.State == lease.Holding
 				})
@@ -151,7 +151,7 @@ func TestLeave_LastVoter_WaitsForRestartingNonVoter(t *testing.T) {
 		voter := tc.hosts[0]
 		tc.mustAcquire(voter, lockCommand("nightly", "first", time.Hour, 1))
 		nonVoter := tc.joinNode("n2", func(c *Config) { c.Ephemeral, c.NonVoters = true, 2 })
-		tc.eventually(20*time.Second, "a spare", func() bool { return tc.roles()["n2"] == NonVoter })
+		tc.eventually(20*time.Second, "n2 is a non-voter", func() bool { return tc.roles()["n2"] == NonVoter })
 		tc.sleep(10 * time.Second)
 		nonVoter.kill()
 		time.AfterFunc(3*time.Second, func() { nonVoter.start() })
@@ -205,7 +205,7 @@ func TestPods_DiscoveredOnlyByProxy_JoinItsCluster(t *testing.T) {
 				job.start()
 				tc.sleep(10*time.Second + after)
 				for _, h := range tc.startThreePods(others) {
-					tc.eventually(10*time.Second, h.name+" joins the group", func() bool {
+					tc.eventually(10*time.Second, h.name+" joins the cluster", func() bool {
 						return h.runningNode().self.Cluster() == job.runningNode().self.Cluster() && h.runningNode().self.Joined.Load()
 					})
 				}

@@ -120,7 +120,7 @@ func (tc *testCluster) stopFailedHosts() (n int) {
 	for _, h := range tc.hosts {
 		select {
 		case err := <-h.fatalErrs:
-			tc.t.Logf("%s (%s) ends: %.230v", h.name, h.runningNode().cfg.Name, err)
+			tc.t.Logf("%s (%s) exited: %.230v", h.name, h.runningNode().cfg.Name, err)
 			n++
 			h.stop()
 		default:
@@ -250,11 +250,11 @@ func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
 			}
 			out, err := h.runningNode().Acquire(timeoutCtx(10*time.Second), lockCommand("nightly", "second", time.Hour, 1), 0)
 			if err == nil && out.State == lease.Holding {
-				t.Errorf("%s grants a lock that the group has granted", h.name)
+				t.Errorf("%s granted a lock that the cluster had already granted", h.name)
 			}
 		}
 		if tc.leader() == nil {
-			t.Error("the group has no leader")
+			t.Error("the cluster has no leader")
 		}
 	}, func(tc *testCluster) {
 		tc.timing = LAN

@@ -52,7 +52,7 @@ func TestLaggingVoter_IsReplacedByNonVoter(t *testing.T) {
 					strings.Contains(st.Health.Text(), behind.name+" responds but lags behind the log: ")
 			})
 		}
-		took := tc.eventually(30*time.Second, "a spare votes in its place", func() bool {
+		took := tc.eventually(30*time.Second, "a non-voter replaces the lagging voter", func() bool {
 			st := leader.runningNode().Status()
 			return tc.roles()[behind.name] == NonVoter && st.Voters == 3 && st.HealthyVoters == 3
 		})
@@ -75,7 +75,7 @@ func TestLaggingVoter_NoReplacement_AllStayReady(t *testing.T) {
 		behind := tc.follower()
 		defer tc.startWriteLoad()()
 		tc.throttleHost(behind)
-		tc.eventually(15*time.Second, "the verdict", func() bool { return tc.leader().runningNode().Status().HealthyVoters == 2 })
+		tc.eventually(15*time.Second, "the leader reports two healthy voters", func() bool { return tc.leader().runningNode().Status().HealthyVoters == 2 })
 		tc.sleep(2 * time.Second) // let all nodes learn of it
 		for range 100 {
 			tc.sleep(200 * time.Millisecond)
@@ -174,7 +174,7 @@ func TestLaggingVoter_NewLeaderNotReady_NoNodeReportsAvailable(t *testing.T) {
 					continue
 				}
 				if st := h.runningNode().Status(); st.Health.Available {
-					t.Fatalf("after %d00 ms %s says: %s", unled, h.name, st.Health.Text())
+					t.Fatalf("after %d00 ms, %s is available, want unavailable: %s", unled, h.name, st.Health.Text())
 				}
 			}
 		}

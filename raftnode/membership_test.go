@@ -52,7 +52,7 @@ func (tc *testCluster) roles() map[string]Role {
 func (tc *testCluster) awaitRoles(limit time.Duration, voters, nonVoters, proxies int) time.Duration {
 	tc.t.Helper()
 	want := map[Role]int{Voter: voters, NonVoter: nonVoters, Proxy: proxies}
-	took := tc.eventually(limit, fmt.Sprintf("%d voters, %d spares, %d agents", voters, nonVoters, proxies), func() bool {
+	took := tc.eventually(limit, fmt.Sprintf("%d voters, %d non-voters, %d agents", voters, nonVoters, proxies), func() bool {
 		l := tc.leader()
 		if l == nil {
 			return false
@@ -84,7 +84,7 @@ func (tc *testCluster) hostWithRole(r Role) *testHost {
 			}
 		}
 	}
-	tc.t.Fatalf("nobody is a %s: %v", r, roles)
+	tc.t.Fatalf("no node has role %s: %v", r, roles)
 	return nil
 }
 
@@ -187,7 +187,7 @@ func TestJoin_DuplicateName_WaitsUntilNameIsFree(t *testing.T) {
 		}}
 		tc.hosts = append(tc.hosts, duplicate)
 		n := duplicate.start()
-		tc.eventually(10*time.Second, "it says why it waits",
+		tc.eventually(10*time.Second, "the node reports why it is waiting",
 			func() bool { return strings.Contains(n.Status().NotReadyReason, "in use") })
 		if left := n.AwaitIdle(timeoutCtx(30 * time.Second)); left != 0 {
 			t.Errorf("a node that was never taken in waits for %d places", left)
@@ -249,11 +249,11 @@ func TestDiskRollback_RestoredBackup_IsRejected(t *testing.T) {
 				t.Errorf("it does not say what to do: %v", err)
 			}
 		case <-time.After(20 * time.Second):
-			t.Errorf("it goes on: %+v", n.Status())
+			t.Errorf("the node is still running: %+v", n.Status())
 		}
 		tc.sleep(time.Second)
 		if len(h.fatalErrs) > 0 {
-			t.Errorf("it ends twice, then with: %v", <-h.fatalErrs)
+			t.Errorf("got a second fatal error: %v", <-h.fatalErrs)
 		}
 	}, withThreeVoters(0))
 }

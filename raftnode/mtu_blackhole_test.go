@@ -61,11 +61,11 @@ func TestMTUBlackHole_ToLeader_KeepsLocks(t *testing.T) {
 		for _, h := range tc.hosts {
 			says, want := h.runningNode().Status().Health, "the network between "+victim.name+" and "+leader.name
 			if !strings.Contains(says.Text(), want) {
-				t.Errorf("%s says: %s", h.name, says.Text())
+				t.Errorf("%s: unexpected health report: %s", h.name, says.Text())
 			}
 		}
 		tc.net.HealAll()
-		tc.eventually(10*time.Second, "the direct way is used again", func() bool { return victim.relayID(t) == "" })
+		tc.eventually(10*time.Second, "the direct route is used again", func() bool { return victim.relayID(t) == "" })
 		tc.checkHoldsLast(holds, 20*time.Second)
 	})
 }

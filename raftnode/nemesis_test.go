@@ -77,7 +77,7 @@ func runNemesis(tc *testCluster, seed uint64, length time.Duration) {
 	long := int(length.Seconds())
 	if len(h.calls) < 5*long || len(h.reads) < long/3 || h.grantedHolds < long/10 || v.handovers < long/4 ||
 		v.expiries < long/10 || len(terms) < 2+long/20 || tc.restores < 1 || faults < long/4 {
-		tc.t.Error("too little happened for this to tell anything")
+		tc.t.Error("too little activity for a meaningful test")
 	}
 }
 

@@ -37,7 +37,7 @@ func TestAcquire_CanceledBeforeProposal_HasNoEffect(t *testing.T) {
 		tc.sleep(time.Second)
 		_, err := l.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("l", "late", time.Minute, 1), 0)
 		if c := errorCode(err); c != NoLeader {
-			t.Errorf("answered %v", err)
+			t.Errorf("got %v, want NoLeader", err)
 		}
 		l.clock.thaw()
 		tc.sleep(2 * time.Second)
@@ -87,7 +87,7 @@ func TestCampaign_ResponseAfterDeadline_IsRetried(t *testing.T) {
 		tc.sleep(100 * time.Millisecond)
 		tc.mustSubmit(leader, campaign("next", time.Minute))
 		if out := <-late; out.Code != lease.LeaseEnded {
-			t.Errorf("told %q, standing %d, valid for %v", out.Code, out.State, out.ValidFor)
+			t.Errorf("got code %q, state %d, valid for %v; want LeaseEnded", out.Code, out.State, out.ValidFor)
 		}
 	})
 }

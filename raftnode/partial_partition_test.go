@@ -64,7 +64,7 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 				for _, h := range tc.hosts {
 					says, want := h.runningNode().Status().Health, "fix the network between "+victim.name+" and "+leader.name
 					if !strings.Contains(says.Text(), want) {
-						t.Errorf("%s says: %s", h.name, says.Text())
+						t.Errorf("%s: unexpected health report: %s", h.name, says.Text())
 					}
 				}
 				lock.Close(disconnectWhileHolding)
@@ -113,7 +113,7 @@ func TestPartialPartition_FurtherFaults_KeepsLocks(t *testing.T) {
 				t.Fatal("there is no connection through a member")
 			}
 			end(h)
-			check("its relay has ended")
+			check("its relay has stopped")
 			h.start()
 			tc.awaitReady()
 		}
@@ -213,7 +213,7 @@ func TestPartialPartition_EventStream_Continues(t *testing.T) {
 		stop()
 		<-done
 		if r.states != 1 {
-			t.Errorf("the stream began %d times", r.states)
+			t.Errorf("the stream started %d times, want 1", r.states)
 		}
 	}, func(tc *testCluster) { tc.servesAPI = true })
 }
@@ -233,7 +233,7 @@ func TestPartialPartition_Proxy_IsNotPromoted(t *testing.T) {
 			}
 		}
 		tc.net.HealAll()
-		tc.eventually(20*time.Second, "it takes the place of the spare", func() bool { return tc.roles()[proxy.name] == NonVoter })
+		tc.eventually(20*time.Second, "the agent replaces the non-voter", func() bool { return tc.roles()[proxy.name] == NonVoter })
 	}, withThreeVoters(1))
 }
 
@@ -273,6 +273,6 @@ func TestPartialPartition_LeaderPortClosed_AllServe(t *testing.T) {
 		}
 		tc.eventually(20*time.Second, "all name the closed port", names)
 		tc.net.HealAll()
-		tc.eventually(20*time.Second, "nobody names an open port", func() bool { return !names() })
+		tc.eventually(20*time.Second, "no node reports an open port", func() bool { return !names() })
 	})
 }

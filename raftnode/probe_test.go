@@ -36,7 +36,7 @@ func TestProbe_DescribesClusterWithoutSideEffects(t *testing.T) {
 			n := h.runningNode()
 			if v.Hello.NodeID != n.self.ID || v.Hello.ClusterID != n.self.Cluster() || v.Hello.Meta.Release != "test" ||
 				v.Report.Phase != bootstrap.Joined || len(v.Report.Members) != 3 {
-				t.Errorf("%s says %+v", h.name, v)
+				t.Errorf("%s: unexpected probe result %+v", h.name, v)
 			}
 			for id, e := range n.peers.All() {
 				if e.Name == "guest" {

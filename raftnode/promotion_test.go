@@ -77,7 +77,7 @@ func TestPromotion_ProxiesBehindFirewall_AreNotPromoted(t *testing.T) {
 		}
 		tc.awaitRoles(time.Second, 3, 1, 12)
 		if tc.roles()["open"] != NonVoter {
-			t.Errorf("the one that can be reached is no spare: %v", tc.roles())
+			t.Errorf("got roles %v, want the reachable node to be a non-voter", tc.roles())
 		}
 	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LAN })
 }
@@ -119,7 +119,7 @@ func TestPromotion_DialsHang_DoNotDelayOtherNodes(t *testing.T) {
 		}
 		tc.sleep(30 * time.Second)
 		tc.joinNode("open", func(c *Config) { c.NonVoters, c.Zone = 1, "a" })
-		tc.eventually(5*time.Second, "a new sidecar is a spare", func() bool { return tc.roles()["open"] == NonVoter })
+		tc.eventually(5*time.Second, "the new sidecar is a non-voter", func() bool { return tc.roles()["open"] == NonVoter })
 		tc.sleep(3 * time.Second)
 		tc.follower().crash()
 		tc.eventually(7*time.Second, "it votes in place of a dead voter", func() bool { return tc.roles()["open"] == Voter })

@@ -131,7 +131,7 @@ func TestProxyEvents_MembersFail_ResumesWithoutGap(t *testing.T) {
 				done := make(chan struct{})
 				defer stop()
 				go func() { defer close(done); r.run(ctx) }()
-				tc.eventually(5*time.Second, "the stream begins", func() bool {
+				tc.eventually(5*time.Second, "the stream starts", func() bool {
 					r.mu.Lock()
 					defer r.mu.Unlock()
 					return r.states > 0
@@ -144,7 +144,7 @@ func TestProxyEvents_MembersFail_ResumesWithoutGap(t *testing.T) {
 						out, err := proxy.runningNode().Do(timeoutCtx(time.Second), lockCommand(owner, owner, time.Hour, 1))
 						return err == nil && out.State == lease.Holding
 					})
-					tc.eventually(limit, "the stream tells of "+owner, func() bool { return r.sawGrant(owner) })
+					tc.eventually(limit, "the stream reports the grant to "+owner, func() bool { return r.sawGrant(owner) })
 				}
 				act(time.Second)
 				for _, name := range tc.memberNames(proxy) {

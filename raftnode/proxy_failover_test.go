@@ -157,7 +157,7 @@ func TestProxy_PromotedToVoter_KeepsLeaderships(t *testing.T) {
 		tc.sleep(2 * time.Second)
 		leads()
 		if tc.restores <= restores {
-			t.Error("it did not begin with a snapshot")
+			t.Error("the node did not start from a snapshot")
 		}
 		// The node still learns of resignations after it has become a member.
 		tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e0", Lease: leaseIDFor("chief0")})
@@ -217,7 +217,7 @@ func TestStatus_NoLeader_ProbesDetermineHealth(t *testing.T) {
 			for _, h := range []*testHost{spare, proxy} {
 				for _, m := range h.runningNode().Status().Members {
 					if alive := m.Name != leader.name && m.Name != lost.name; m.Healthy != alive {
-						t.Fatalf("%s says that %s is alive: %v, last heard of %v ago", h.name, m.Name, m.Healthy, m.LastContact)
+						t.Fatalf("%s reports %s as healthy: %v, want the opposite; last contact %v ago", h.name, m.Name, m.Healthy, m.LastContact)
 					}
 				}
 				if st := h.runningNode().Status(); st.HealthyVoters != 1 || st.FailureTolerance != -1 {

@@ -50,7 +50,7 @@ func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *t
 			t.Errorf("lost after %v", took)
 		}
 		for _, h := range proxies {
-			tc.eventually(20*time.Second, h.name+" is of the other group", func() bool {
+			tc.eventually(20*time.Second, h.name+" is in the other cluster", func() bool {
 				st := h.runningNode().Status()
 				return st.ClusterID != old && st.Leader != nil
 			})
@@ -110,7 +110,7 @@ func TestProxy_ClusterRecreated_JoinsNewCluster(t *testing.T) {
 			h.configure = func(c *Config) { also(c); c.Join = join }
 			h.start()
 		}
-		tc.eventually(20*time.Second, "a new group", func() bool { return tc.leader() != nil })
+		tc.eventually(20*time.Second, "the new cluster has a leader", func() bool { return tc.leader() != nil })
 		for _, h := range members {
 			tc.mustAcquire(h, lockCommand("first-of-"+h.name, "first-of-"+h.name, time.Minute, 1))
 		}

@@ -61,7 +61,7 @@ func TestProxy_Waiter_IsGrantedPromptly(t *testing.T) {
 			released := time.Now()
 			if out := tc.wantGrant(first, time.Second, "a waiter"); time.Since(released) > 100*time.Millisecond ||
 				out.ValidFor < 59*time.Second {
-				t.Errorf("answered after %v, for %v", time.Since(released), out.ValidFor)
+				t.Errorf("responded after %v, valid for %v", time.Since(released), out.ValidFor)
 			}
 			hangUp()
 			<-second
@@ -133,7 +133,7 @@ func TestProxy_ServesElections(t *testing.T) {
 			t.Fatalf("%+v", out)
 		}
 		if !leads(proxy) || leads(other) {
-			t.Errorf("the chief's sidecar says %v, the other %v", leads(proxy), leads(other))
+			t.Errorf("leadership is %v on the leader's sidecar and %v on the other, want true and false", leads(proxy), leads(other))
 		}
 		// A blocking renewal returns when the standby becomes the leader.
 		back := make(chan acquireResult, 1)
@@ -154,7 +154,7 @@ func TestProxy_ServesElections(t *testing.T) {
 		tc.eventually(200*time.Millisecond-time.Since(resigned), "the news of a resignation through another sidecar",
 			func() bool { return !leads(proxy) })
 		if !leads(other) {
-			t.Error("the new chief's sidecar says no")
+			t.Error("the new leader's sidecar does not report leadership")
 		}
 		// Changing the value does not affect leadership, but a forced release revokes it immediately.
 		renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "e", Lease: leaseIDFor("standby"), Value: "w",
@@ -164,12 +164,12 @@ func TestProxy_ServesElections(t *testing.T) {
 		}
 		tc.sleep(time.Second)
 		if !leads(other) {
-			t.Error("a new value ended it")
+			t.Error("leadership was lost after a value update")
 		}
 		tc.transferLeadership()
 		tc.sleep(3 * time.Second)
 		if !leads(other) {
-			t.Error("a new Raft leader ended it")
+			t.Error("leadership was lost after a Raft leader change")
 		}
 		tc.mustSubmit(proxy, lease.Command{Op: lease.OpForceRelease, Space: lease.Elections, Name: "e", Token: a.out.Token,
 			Message: "stuck"})
@@ -242,7 +242,7 @@ func TestProxy_ServesQueries(t *testing.T) {
 		changed := time.Now()
 		tc.mustRelease(tc.leader(), "l", "holder")
 		if a := <-polled; time.Since(changed) > 200*time.Millisecond || a.Code != lease.StaleToken || a.Info.Index <= index {
-			t.Errorf("answered after %v: %+v", time.Since(changed), a)
+			t.Errorf("responded after %v with %+v, want StaleToken within 200ms", time.Since(changed), a)
 		}
 		a := tc.mustQuery(proxy, lease.Query{Kind: lease.QueryHistory, Space: lease.Locks, Name: "l"})
 		if len(a.History) != 2 || a.History[1].Kind != lease.EventReleased || a.History[0].Via != other.name {

@@ -48,7 +48,7 @@ func TestQuery_RaftRestartsAfterReadIndex_ReturnsHeldLock(t *testing.T) {
 		a, _, err := leader.runningNode().Query(ctx, lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "held"},
 			locks.Linearizable)
 		if err != nil || a.Info == nil || a.Info.HolderCount != 1 {
-			t.Errorf("a held lock is answered as %+v at index %d, %v", a.Info, a.Index, err)
+			t.Errorf("read of a held lock: got %+v at index %d, error %v; want one holder", a.Info, a.Index, err)
 		}
 	})
 }

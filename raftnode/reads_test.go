@@ -85,7 +85,7 @@ func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost),
 	// Find the new leader's first acknowledgment, through any node on the quorum side.
 	var acked time.Time
 	var index uint64
-	tc.eventually(20*time.Second, "the majority goes on", func() bool {
+	tc.eventually(20*time.Second, "the majority makes progress", func() bool {
 		for _, h := range tc.hosts {
 			if h == old {
 				continue
@@ -110,13 +110,13 @@ func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost),
 		if !a.sent.Before(acked) {
 			after++
 			if a.index < index || a.held != 1 {
-				tc.t.Errorf("asked %v after an acknowledgement at index %d, the deposed leader answered as of %d", a.sent.Sub(acked),
+				tc.t.Errorf("queried %v after an acknowledgment at index %d, the deposed leader responded as of index %d", a.sent.Sub(acked),
 					index, a.index)
 			}
 		}
 	}
 	if asked < 10 || after == 0 {
-		tc.t.Errorf("%d questions, %d answers after the new leader's first word: too few", asked, after)
+		tc.t.Errorf("too few samples: %d queries, %d responses after the new leader's first acknowledgment", asked, after)
 	}
 	tc.awaitReady()
 }
@@ -147,7 +147,7 @@ func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 					t.Errorf("%s: %v", h.name, err)
 				}
 				if info.Staleness > forward.IdlePingInterval+200*time.Millisecond {
-					t.Errorf("%s says it is %v old though all is well", h.name, info.Staleness)
+					t.Errorf("%s reports staleness %v in a healthy cluster", h.name, info.Staleness)
 				}
 			}
 			switch i % 4 {
@@ -158,7 +158,7 @@ func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 				info, err := readLocal(f)
 				if age := time.Since(cut); err != nil || info.Staleness < age-300*time.Millisecond || info.Staleness > age+
 					300*time.Millisecond {
-					t.Errorf("cut off for %v it says %v %v", age, info.Staleness, err)
+					t.Errorf("partitioned for %v: got staleness %v, error %v", age, info.Staleness, err)
 				}
 				tc.net.HealAll()
 			case 3: // a restarted node serves only after it has caught up
@@ -167,7 +167,7 @@ func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 				f.start()
 				tc.sleep(2 * time.Second)
 				if _, err := readLocal(f); errorCode(err) != NotReady {
-					t.Errorf("restarted and cut off it answers with %v", err)
+					t.Errorf("restarted and partitioned: got %v, want NotReady", err)
 				}
 				tc.net.HealAll()
 				tc.eventually(5*time.Second, "it catches up", func() bool { _, err := readLocal(f); return err == nil })
@@ -185,7 +185,7 @@ func TestLinearizableRead_LeaderWithoutQuorum_IsRejected(t *testing.T) {
 		_, _, err := l.runningNode().Query(timeoutCtx(1500*time.Millisecond), lease.Query{Kind: lease.QueryList, Space: lease.Locks,
 			Limit: 1}, locks.Linearizable)
 		if c := errorCode(err); c != NoQuorum && c != NoLeader {
-			t.Errorf("answered %v", err)
+			t.Errorf("got %v, want NoQuorum or NoLeader", err)
 		}
 		start, limit := time.Now(), l.runningNode().port.WithRTT(time.Second)
 		c := errorCode(l.runningNode().Confirm(context.Background()))
@@ -205,7 +205,7 @@ func TestLocalRead_MachineSuspended_ReportsStaleness(t *testing.T) {
 			for range 3 {
 				_, info, err := h.runningNode().Query(timeoutCtx(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
-					t.Errorf("%s: an hour after its last contact, the answer is %v old (%v)", name, info.Staleness, err)
+					t.Errorf("%s: an hour after its last contact, got staleness %v (%v), want at least 1h", name, info.Staleness, err)
 				}
 				tc.sleep(time.Second)
 			}
@@ -234,7 +234,7 @@ func TestLocalRead_LeaderAndFollowerSuspended_ReportsStaleness(t *testing.T) {
 				q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "job"}
 				_, info, err := h.runningNode().Query(timeoutCtx(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
-					t.Errorf("%s: an hour after its last contact with a majority, the answer is %v old (%v)", h.name,
+					t.Errorf("%s: an hour after its last contact with a quorum, got staleness %v (%v), want at least 1h", h.name,
 						info.Staleness, err)
 				}
 			}
@@ -260,7 +260,7 @@ func TestLocalRead_SuspendedWithResponsesInFlight_ReportsStaleness(t *testing.T)
 				q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "job"}
 				_, info, err := h.runningNode().Query(timeoutCtx(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
-					t.Errorf("%s: an hour after its last question, the answer is %v old (%v)", name, info.Staleness, err)
+					t.Errorf("%s: an hour after its last query, got staleness %v (%v), want at least 1h", name, info.Staleness, err)
 				}
 				tc.sleep(100 * time.Millisecond)
 			}

@@ -80,9 +80,9 @@ func TestReconcile_NonVoterLostBeforePromotion_IsNotPromoted(t *testing.T) {
 			tc.isolate(nonVoter) // a lost machine does not close its connections
 			tc.sleep(time.Minute)
 			if tc.leader() == nil {
-				t.Fatal("nobody leads a minute after the spare vanished")
+				t.Fatal("no leader a minute after the non-voter vanished")
 			}
-			tc.checkGrantsLock(tc.leader(), "a minute after the spare vanished")
+			tc.checkGrantsLock(tc.leader(), "a minute after the non-voter vanished")
 		}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LAN })
 	})
 }
@@ -114,7 +114,7 @@ func TestReconcile_NonVoterLostWhileLeaderStalls_IsNotPromoted(t *testing.T) {
 			tc.sleep(1500 * time.Millisecond)
 			tc.isolate(nonVoter)
 			tc.sleep(time.Minute)
-			tc.checkGrantsLock(leader, "a minute after the spare vanished")
+			tc.checkGrantsLock(leader, "a minute after the non-voter vanished")
 		}, withThreeVoters(1), func(tc *testCluster) {
 			tc.timing = LAN
 			tc.configureDeps = func(d *Deps) {
@@ -203,7 +203,7 @@ func TestReconcile_IdleNonVoterWithSnapshot_ReplacesVoter(t *testing.T) {
 		// The leader takes a snapshot about once a second. Write until one covers the whole log.
 		for i := 0; snapshot() != leader.runningNode().replica.Instance().Raft.LastIndex(); i++ {
 			if i > 100 {
-				t.Fatal("no snapshot ends where the log ends")
+				t.Fatal("no snapshot covers the last log index")
 			}
 			before := snapshot()
 			tc.acquireAndRelease(leader, 20)
@@ -214,7 +214,7 @@ func TestReconcile_IdleNonVoterWithSnapshot_ReplacesVoter(t *testing.T) {
 		tc.sleep(10 * time.Second)
 		dies := tc.hostWithRole(Voter)
 		dies.crash()
-		tc.eventually(20*time.Second, "the spare votes", func() bool { return tc.roles()[nonVoter.name] == Voter })
+		tc.eventually(20*time.Second, "the non-voter is promoted", func() bool { return tc.roles()[nonVoter.name] == Voter })
 		dies.start()
 	}, withThreeVoters(1), func(tc *testCluster) { tc.tune = frequentSnapshots })
 }
@@ -232,7 +232,7 @@ func TestRemoveMember_SlowNetwork_Succeeds(t *testing.T) {
 				tc.sleep(10 * time.Second)
 				leader := tc.leader()
 				if leader == nil {
-					t.Fatal("nobody leads")
+					t.Fatal("no leader")
 				}
 				if err := leader.runningNode().RemoveMember(timeoutCtx(20*time.Second), string(tc.follower().runningNode().raftID())); err != nil {
 					t.Error(err)

@@ -68,7 +68,7 @@ func TestRecover_MemberOfHealthyCluster_Exits(t *testing.T) {
 		h.fatalErrs = make(chan error, 1)
 		h.start()
 		if err := <-h.fatalErrs; !strings.Contains(err.Error(), "has a Raft leader") {
-			t.Errorf("it ends with: %v", err)
+			t.Errorf("unexpected fatal error: %v", err)
 		}
 		h.stop()
 		tc.sleep(30 * time.Second)
@@ -111,10 +111,10 @@ func TestSplitBrain_RecoveredCopyReachesCluster_CopyExits(t *testing.T) {
 		case err := <-clone.fatalErrs:
 			if !strings.Contains(err.Error(), "has a Raft leader") ||
 				!strings.Contains(err.Error(), "Move the data directory away") {
-				t.Errorf("the copy ends with: %v", err)
+				t.Errorf("the copy exited with an unexpected error: %v", err)
 			}
 		case <-time.After(30 * time.Second):
-			t.Error("the copy goes on")
+			t.Error("the copy is still running")
 		}
 		tc.sleep(30 * time.Second)   // a fatal error on any member fails the test
 		for _, h := range tc.hosts { // including the original, which the others know was alive
@@ -142,7 +142,7 @@ func TestSplitBrain_RecoveredCopyDuringElection_ClusterContinues(t *testing.T) {
 			tc.isolate(h)
 		}
 		starts.crash()
-		tc.eventually(10*time.Second, "nobody knows a Raft leader", func() bool {
+		tc.eventually(10*time.Second, "no node knows a Raft leader", func() bool {
 			return !slices.ContainsFunc(tc.hosts, func(h *testHost) bool {
 				if h == starts {
 					return false

@@ -42,14 +42,14 @@ func TestSplitBrain_OldQuorumReturns_IsStopped(t *testing.T) {
 				for _, h := range old.hosts {
 					select {
 					case err := <-h.fatalErrs:
-						t.Logf("%s ends: %v", h.name, err)
+						t.Logf("%s exited: %v", h.name, err)
 						continue
 					default:
-						t.Errorf("%s goes on", h.name)
+						t.Errorf("%s is still running", h.name)
 					}
 					out, err := h.runningNode().Acquire(timeoutCtx(5*time.Second), lockCommand("a", "old", time.Hour, 1), 0)
 					if err == nil && out.State == lease.Holding {
-						t.Errorf("two groups: %s grants a lock that the recovered group has granted", h.name)
+						t.Errorf("split brain: %s granted a lock that the recovered cluster had already granted", h.name)
 					}
 				}
 			})
@@ -148,14 +148,14 @@ func TestSplitBrain_PartitionHeals_OldClusterStops(t *testing.T) {
 			h.start()
 		}
 		defer old.shutdown()
-		tc.eventually(10*time.Second, "a Raft leader of the old group", func() bool { return old.leader() != nil })
+		tc.eventually(10*time.Second, "the old cluster has a Raft leader", func() bool { return old.leader() != nil })
 		tc.net.HealAll()
 		tc.sleep(time.Minute)
 		for _, h := range old.hosts {
 			select {
 			case <-h.fatalErrs:
 			default:
-				t.Errorf("%s goes on", h.name)
+				t.Errorf("%s is still running", h.name)
 			}
 		}
 	})
@@ -194,13 +194,13 @@ func TestSplitBrain_PartitionHeals_RecoveredNodeContinues(t *testing.T) {
 			h.start()
 		}
 		defer old.shutdown()
-		tc.eventually(30*time.Second, "the old group has a leader", func() bool { return old.leader() != nil })
+		tc.eventually(30*time.Second, "the old cluster has a leader", func() bool { return old.leader() != nil })
 		tc.sleep(time.Minute)
 		tc.net.HealAll()
 		tc.sleep(membership.SearchInterval + splitbrain.GracePeriod + time.Second) // the last node waits for the others to elect a leader
 		for _, h := range old.hosts {
 			if len(h.fatalErrs) == 0 {
-				t.Errorf("%s goes on", h.name)
+				t.Errorf("%s is still running", h.name)
 			}
 		}
 		tc.mustAcquire(survivor, lockCommand("a", "new", time.Hour, 1)) // it has not mistaken itself for a copy

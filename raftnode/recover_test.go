@@ -193,10 +193,10 @@ func TestRecover_OldMember_IsRejected(t *testing.T) {
 		select {
 		case err := <-old.fatalErrs:
 			if !strings.Contains(err.Error(), "Move the data directory away") {
-				t.Errorf("an old member ends with: %v", err)
+				t.Errorf("an old member exited with an unexpected error: %v", err)
 			}
 		case <-time.After(time.Minute):
-			t.Error("an old member goes on")
+			t.Error("an old member is still running")
 		}
 		// The old member remembers the replacement when no other node is running, and its directory cannot be
 		// recovered into a second cluster.
@@ -257,7 +257,7 @@ func TestRecover_NothingToRecover_IsRejected(t *testing.T) {
 			}
 			return shown
 		}); !errors.Is(err, shown) {
-			t.Errorf("a refused directory is not shown: %v", err)
+			t.Errorf("a rejected directory was not shown: %v", err)
 		}
 		h.dir += "-nothing"
 		wantRejection("not a sidecar data directory")

@@ -63,7 +63,7 @@ func (tc *testCluster) startReplaying(h *testHost, total time.Duration) {
 	slow.perEntry.Store(int64(total / replayEntries))
 	slow.install(h)
 	n := h.start()
-	tc.eventually(3*time.Second+total/10, "the replay begins", func() bool { return n.replica.Applied() > 10 })
+	tc.eventually(3*time.Second+total/10, "the replay starts", func() bool { return n.replica.Applied() > 10 })
 }
 
 // timeToGrant returns how long it takes until a lock is granted through h.

@@ -100,7 +100,7 @@ func (s *simulation) mustBeFree() {
 		next.Round = c.Round
 		out, err := l.runningNode().Acquire(timeoutCtx(40*time.Second), next, 20*time.Second)
 		if (err != nil || out.State != lease.Holding) && !s.grantInLog(c.Lease) {
-			s.errorf("UNTOLD GRANT: nobody was told that %s is held, and it is not free: %s, %v %+v", c.Name, out.Code, err,
+			s.errorf("UNTOLD GRANT: no client was notified that it holds %s, but it is not free: %s, %v %+v", c.Name, out.Code, err,
 				out.Holders)
 		}
 	}

@@ -148,7 +148,7 @@ func (s *simulation) restartOldMembers() {
 		out, err := n.Acquire(timeoutCtx(3*time.Second), probe, 0)
 		// A proxy may join the current cluster late.
 		if err == nil && out.State == lease.Holding && !s.grantInLog(probe.Lease) {
-			s.errorf("TWO GROUPS: %s of a replaced cluster grants locks, 10 s after it reached the group that replaced it\n%s",
+			s.errorf("TWO GROUPS: %s of a replaced cluster grants locks 10 s after it reached the new cluster\n%s",
 				b.name, s.describeHosts())
 		}
 	}

@@ -148,7 +148,7 @@ func (s *simulation) busyCatchUpScenario() {
 			return
 		}
 	}
-	s.errorf("BEHIND: %s does not catch up with a busy group within %v\n%s", behind.name, busyCatchUpTimeout, s.describeHosts())
+	s.errorf("BEHIND: %s did not catch up with a busy cluster within %v\n%s", behind.name, busyCatchUpTimeout, s.describeHosts())
 }
 
 // limitInboundBandwidth limits what a host receives, in bytes per second. A rate of 0 removes the limit.

@@ -18,7 +18,7 @@ import (
 var (
 	simDurationFlag = flag.Duration("search", 0, "how long TestSearch runs new histories; 0: only a few")
 	simSeedFlag     = flag.Uint64("search-seed", 1, "the first seed of TestSearch")
-	simContinueFlag = flag.Bool("search-on", false, "TestSearch goes on after a failure")
+	simContinueFlag = flag.Bool("search-on", false, "continue TestSearch after a failure")
 	simScenarioFlag = flag.String("search-scene", "", "TestSearch plays only the scenes with this in their name")
 	simOnceFlag     = flag.Bool("search-once", false, "TestSearch runs the first seed only, and shows its trace")
 )

@@ -47,9 +47,9 @@ func TestExpiry_SlowSyncs_ExpiresSoonAfterTTL(t *testing.T) {
 				load.Wait()
 				at, _ := tc.expiredAt(leaseIDFor("gone"))
 				took := at.Sub(begin)
-				t.Logf("a lease of %v ended after %v", ttl, took)
+				t.Logf("a lease with TTL %v expired after %v", ttl, took)
 				if took < ttl || took > ttl+time.Second+2*takes {
-					t.Errorf("a lease of %v ended after %v", ttl, took)
+					t.Errorf("a lease with TTL %v expired after %v", ttl, took)
 				}
 			})
 		})

@@ -45,7 +45,7 @@ func TestReplicate_SlowLink_CatchesUpThenVotes(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		full := tc.fillWithLargeLocks(3000, time.Hour)
 		slow := tc.joinOverSlowLink(10_000_000 / 8)
-		tc.eventually(10*time.Second, "the new member is a spare", func() bool { return tc.roles()["slow"] == NonVoter })
+		tc.eventually(10*time.Second, "the new member is a non-voter", func() bool { return tc.roles()["slow"] == NonVoter })
 		dies := tc.hostWithRole(Voter)
 		dies.crash()
 		tc.eventually(30*time.Second, "it votes", func() bool { return tc.roles()["slow"] == Voter })
@@ -61,7 +61,7 @@ func TestInstallSnapshot_SlowLink_CatchesUp(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		full := tc.fillWithLargeLocks(500, time.Hour)
 		tc.acquireAndRelease(tc.leader(), 100) // raft keeps the last 100 entries
-		tc.eventually(time.Minute, "the log does not begin with the first entry", func() bool {
+		tc.eventually(time.Minute, "the log is compacted", func() bool {
 			logs, _, _ := tc.leader().runningNode().dir.RaftStores()
 			first, err := logs.FirstIndex()
 			return err == nil && first > full

@@ -91,7 +91,7 @@ func mustFailToStart(t *testing.T, dir, want string) {
 		_ = n.closeAbruptly()
 	}
 	if !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "move its whole data directory away") {
-		t.Errorf("want %q and the way out: %v", want, err)
+		t.Errorf("want %q and the remedy in the error, got: %v", want, err)
 	}
 	var corrupt *store.CorruptError
 	if !errors.As(err, &corrupt) {

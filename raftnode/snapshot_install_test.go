@@ -78,7 +78,7 @@ func TestAfterSnapshotInstall_LostResponse_FollowerCatchesUp(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		tc.installSnapshotThen(dropResponse(tc))
 		tc.sleep(15 * time.Second)
-		tc.logRaftState("15 s after one lost answer")
+		tc.logRaftState("15 s after one lost response")
 		tc.checkReplicasConverge()
 	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
 }

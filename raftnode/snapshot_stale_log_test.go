@@ -31,7 +31,7 @@ func TestInstallSnapshot_DiscardsUncommittedEntries(t *testing.T) {
 			t.Errorf("entry %d of term %d, which was never committed, is in the log still", stale, term)
 		}
 		if first, err := logs.FirstIndex(); err != nil || first != 0 && first <= stale {
-			t.Errorf("the log begins at %d (%v), and up to %d it is void", first, err, stale)
+			t.Errorf("the log starts at %d (%v), but entries up to %d are stale", first, err, stale)
 		}
 		tc.makeLeader(old)
 		tc.mustAcquire(old, lockCommand("after", "after", time.Hour, 1))

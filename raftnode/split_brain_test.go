@@ -39,7 +39,7 @@ func TestStatus_OthersBootstrappedNewCluster_IsReported(t *testing.T) {
 			report := restored.runningNode().Status().Health
 			if report.State != Unavailable || report.Message != "stopped: n2 and n3 are running in another cluster" ||
 				!strings.Contains(report.Text(), "Do not run `sidelock recover`") || strings.Contains(report.Text(), "unreachable") {
-				t.Fatalf("it says %q", report.Text())
+				t.Fatalf("unexpected health report %q", report.Text())
 			}
 		}
 	})
@@ -54,17 +54,17 @@ func TestRecover_OtherClusterHasLeader_DoesNotStart(t *testing.T) {
 		tc.sleep(startupGracePeriod)
 		restored.stop()
 		if s, _ := restored.mustRecover(); s.OtherCluster != tc.hosts[1].runningNode().self.Cluster() {
-			t.Errorf("the operator was shown the other group %q", s.OtherCluster)
+			t.Errorf("the operator was shown the wrong other cluster %q", s.OtherCluster)
 		}
 		restored.fatalErrs = make(chan error, 1)
 		restored.start()
 		select {
 		case err := <-restored.fatalErrs:
 			if !strings.Contains(err.Error(), "was recovered, but cluster") {
-				t.Errorf("it ends with: %v", err)
+				t.Errorf("unexpected fatal error: %v", err)
 			}
 		case <-time.After(20 * time.Second):
-			t.Fatalf("it says %+v", restored.runningNode().Status().Health)
+			t.Fatalf("the node is still running, with health %+v", restored.runningNode().Status().Health)
 		}
 		restored.stop()
 		for _, h := range tc.hosts[1:] {
@@ -72,7 +72,7 @@ func TestRecover_OtherClusterHasLeader_DoesNotStart(t *testing.T) {
 		}
 		restored.fatalErrs = nil
 		restored.start() // the operator has chosen this cluster
-		tc.eventually(20*time.Second, "a group of one", func() bool { return tc.leader() == restored })
+		tc.eventually(20*time.Second, "the restored node leads a single-node cluster", func() bool { return tc.leader() == restored })
 		if tc.holderCount(restored, "nightly") != 1 {
 			t.Error("the old lock was lost")
 		}
@@ -100,7 +100,7 @@ func TestDisksLost_All_StatusWarnsOfOlderLocks(t *testing.T) {
 					st := h.runningNode().Status()
 					if report := strings.Join(append(st.Health.Notes, st.Health.Message), "; "); st.Ready == existing ||
 						!strings.Contains(report, want) {
-						t.Errorf("%s is ready: %v, and says %s", h.name, st.Ready, report)
+						t.Errorf("%s: got ready %v and report %s", h.name, st.Ready, report)
 					}
 				}
 			})
@@ -121,7 +121,7 @@ func TestSplitBrain_NodeBootstrapsAlone_BothReportSmallerCluster(t *testing.T) {
 		lone.configure = func(c *Config) { c.ClusterSize, c.Voters, c.Join = 1, 1, nil }
 		lone.start()
 		for _, h := range tc.hosts {
-			tc.eventually(15*time.Second, h.name+" reports the other group", func() bool {
+			tc.eventually(15*time.Second, h.name+" reports the other cluster", func() bool {
 				report := h.runningNode().Status().Health
 				return report.State == Degraded && report.Available && len(report.Causes) == 1 &&
 					strings.Contains(report.Causes[0], "Abandon the smaller cluster, which contains "+lone.name+": stop its nodes, move")

@@ -350,7 +350,7 @@ func (tc *testCluster) eventually(limit time.Duration, what string, cond func() 
 // awaitReady waits until every running node is ready and connected to the Raft leader.
 func (tc *testCluster) awaitReady() {
 	tc.t.Helper()
-	tc.eventually(cmp.Or(tc.bootstrapTimeout, 20*time.Second), "the group is ready", func() bool {
+	tc.eventually(cmp.Or(tc.bootstrapTimeout, 20*time.Second), "the cluster is ready", func() bool {
 		for _, h := range tc.hosts {
 			if n := h.runningNode(); n != nil && (!n.Status().Ready || n.Status().Leader == nil || !n.hasCaughtUp()) {
 				return false
@@ -390,7 +390,7 @@ func (tc *testCluster) transferLeadership() *testHost {
 	tc.t.Helper()
 	old := tc.leader()
 	if old == nil {
-		tc.t.Fatal("nobody leads")
+		tc.t.Fatal("no leader")
 	}
 	if err := old.runningNode().replica.Instance().Raft.LeadershipTransfer().Error(); err != nil {
 		tc.t.Fatalf("transfer leadership: %v", err)

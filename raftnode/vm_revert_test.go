@@ -32,7 +32,7 @@ func TestHold_MachineReverted_IsLostBeforeNodeStops(t *testing.T) {
 				t.Errorf("the node stops (%v), and its client has %+v", err, now)
 			}
 		case <-time.After(20 * time.Second):
-			t.Error("the node goes on")
+			t.Error("the node is still running")
 		}
 	}, withThreeVoters(0))
 }

@@ -126,7 +126,7 @@ func TestDisconnect_DuringGrant_IsNotReportedAsHeld(t *testing.T) {
 			}
 			var nodeErr *Error
 			if out, err := acquire(ctx, c); !errors.As(err, &nodeErr) || nodeErr.Code != OutcomeUnknown {
-				t.Errorf("%v: told %v, %v", space, out.State, err)
+				t.Errorf("%v: got %v, %v; want OutcomeUnknown", space, out.State, err)
 			}
 			tc.sleep(time.Second)
 			c = lockCommand("l", "second-"+space.String(), time.Minute, 2)

@@ -112,7 +112,7 @@ func TestWaiter_AnySidecar_IsGrantedPromptly(t *testing.T) {
 				released := time.Now()
 				out := tc.wantGrant(back, time.Second, "a waiter")
 				if took := time.Since(released); took > 100*time.Millisecond {
-					t.Errorf("the waiter at %s was answered after %v", waiter.name, took)
+					t.Errorf("the waiter at %s got a response after %v, want within 100ms", waiter.name, took)
 				}
 				if out.ValidFor < 59*time.Second {
 					t.Errorf("the grant was not claimed for its full TTL: %v", out.ValidFor)
@@ -231,7 +231,7 @@ func TestWaiter_Disconnect_LeavesQueue(t *testing.T) {
 			tc.awaitQueueLength("l", 1)
 			cancel()
 			if a := <-back; a.err == nil {
-				t.Errorf("hung up and answered %+v", a.out)
+				t.Errorf("got %+v after disconnecting, want an error", a.out)
 			}
 			tc.awaitQueueLength("l", 0)
 			a, _, err := tc.leader().runningNode().Query(timeoutCtx(time.Second),
@@ -282,18 +282,18 @@ func TestCampaign_Disconnect_IsUndone(t *testing.T) {
 			tc.eventually(time.Second, "the candidate leads", func() bool { return leads(c.Name) })
 			cancel()
 			if err := <-done; err == nil {
-				t.Error("he heard of it")
+				t.Error("the call succeeded, want an error")
 			}
 			tc.net.HealAll()
 		}
 		hangUp(candidateCommand("e", "unheard", time.Hour, 1))
-		tc.eventually(time.Second, "nobody leads", func() bool { return !leads("e") })
+		tc.eventually(time.Second, "the election has no leader", func() bool { return !leads("e") })
 
 		tc.mustAcquire(f, candidateCommand("f", "heard", time.Hour, 2))
 		hangUp(candidateCommand("f", "heard", time.Hour, 3))
 		tc.sleep(5 * time.Second)
 		if !leads("f") {
-			t.Error("what was heard before is gone")
+			t.Error("leadership that was already reported to the client was lost")
 		}
 	})
 }
@@ -376,7 +376,7 @@ func TestWaiter_PartitionWhileQueued_OutcomeIsUnknown(t *testing.T) {
 		tc.awaitQueueLength("l", 1)
 		tc.isolate(f)
 		if a := <-back; errorCode(a.err) != OutcomeUnknown {
-			t.Errorf("answered %+v %v", a.out, a.err)
+			t.Errorf("got %+v, %v; want OutcomeUnknown", a.out, a.err)
 		}
 	})
 }
@@ -418,7 +418,7 @@ func TestClose_RequestsInFlight_DoesNotHang(t *testing.T) {
 					}
 					calls.Wait()
 					if took := time.Since(begin); took > 6*time.Second {
-						t.Errorf("calls under way ended after %v", took)
+						t.Errorf("in-flight calls returned after %v, want within 6s", took)
 					}
 					tc.net.HealAll()
 					h.start()
@@ -447,7 +447,7 @@ func TestWatch_GrantBeforeRegistration_IsNotMissed(t *testing.T) {
 			select {
 			case <-granted:
 			case <-time.After(time.Second):
-				t.Errorf("%s does not tell of the grant", h.name)
+				t.Errorf("%s did not report the grant", h.name)
 			}
 			stop()
 		}
@@ -468,7 +468,7 @@ func TestWaiter_SidecarStops_ReturnsDraining(t *testing.T) {
 			got := <-back
 			var nodeErr *Error
 			if !errors.As(got.err, &nodeErr) || nodeErr.Code != Draining {
-				t.Errorf("the waiter at %s was told %v %v", h.name, got.out.Code, got.err)
+				t.Errorf("the waiter at %s got %v, %v; want Draining", h.name, got.out.Code, got.err)
 			}
 			tc.awaitQueueLength("lock-"+h.name, 0)
 		}

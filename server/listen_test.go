@@ -33,7 +33,7 @@ func TestListenAPI_OneLoopbackAddress_BindsBoth(t *testing.T) {
 	defer squatter.Close()
 	_, port, _ := net.SplitHostPort(squatter.Addr().String())
 	if _, err := listen("127.0.0.1:" + port); !errors.Is(err, syscall.EADDRINUSE) {
-		t.Errorf("beside a stranger at %s: %v", squatter.Addr(), err)
+		t.Errorf("listen with another listener at %s: got %v, want EADDRINUSE", squatter.Addr(), err)
 	}
 	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {
 		open, err := listen(addr)

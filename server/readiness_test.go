@@ -24,7 +24,7 @@ func TestReadiness_NodeBecomesReady_LogsURLs(t *testing.T) {
 			t.Errorf("logged %q", text)
 		}
 		if time.Since(began) != time.Minute {
-			t.Errorf("returned after %s, before its context ended", time.Since(began))
+			t.Errorf("returned after %s, want 1m, when its context is done", time.Since(began))
 		}
 	})
 }

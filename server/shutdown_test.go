@@ -32,10 +32,10 @@ func TestSinceQuorumContact_VotersDown_CountsFromQuorumLoss(t *testing.T) {
 		members []raftnode.Member
 		gone    bool
 	}{
-		"a majority answers":   {[]raftnode.Member{self, self, unreachable(time.Hour), nonVoter}, false},
+		"quorum is reachable":  {[]raftnode.Member{self, self, unreachable(time.Hour), nonVoter}, false},
 		"lost just now":        {[]raftnode.Member{self, unreachable(time.Second), unreachable(time.Hour)}, false},
 		"lost long ago":        {[]raftnode.Member{self, unreachable(time.Minute), unreachable(time.Hour)}, true},
-		"never heard of":       {[]raftnode.Member{self, unreachable(-1), unreachable(-1)}, true},
+		"never contacted":      {[]raftnode.Member{self, unreachable(-1), unreachable(-1)}, true},
 		"stopped in order now": {[]raftnode.Member{self, ended, ended}, true},
 		"one stopped in order": {[]raftnode.Member{self, self, ended}, false},
 	} {

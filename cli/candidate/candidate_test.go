@@ -50,7 +50,7 @@ func completeEnrollment(t *testing.T, s *fakesidecar.Sidecar, state string) {
 	t.Helper()
 	post := s.Next(campaignRoute)
 	if post.Values.Has("value") {
-		t.Errorf("it publishes its value before it has an answer: %v", post.Values)
+		t.Errorf("campaign request = %v, want no value published before the response", post.Values)
 	}
 	respond(post, state)
 	put := s.Next(renewRoute)
@@ -164,7 +164,7 @@ func TestCandidate_OtherLeader_ReportedWhileCertain(t *testing.T) {
 	}{
 		"certain":         {"other", enough, 0, "", "other"},
 		"about to expire": {"other", enough - time.Millisecond, 0, "", ""},
-		"slow answer":     {"other", enough, time.Millisecond, "", ""},
+		"slow response":   {"other", enough, time.Millisecond, "", ""},
 		"forced":          {"other", enough, 0, `,"ended":"forced"`, ""},
 		"resigning":       {"", enough, 0, "", ""},
 		"earlier run":     {"me", enough, 0, "", ""},

@@ -48,7 +48,7 @@ func (d diagnosis) want(t *testing.T, v doctor.Severity, c doctor.Check, parts .
 			return
 		}
 	}
-	t.Errorf("no %s of %s that says %q:\n%s", v, c, parts, d.Stdout)
+	t.Errorf("no %s finding for check %s contains %q:\n%s", v, c, parts, d.Stdout)
 }
 
 // wantAllOK fails the test if any finding is not OK. The disk check is exempt, because many tests share the disk.
@@ -130,7 +130,7 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 		}
 	}
 	if now := n.Get("/v1/cluster").Want(t, 200).Body; now.Term != term || len(now.Members) != 3 {
-		t.Errorf("the group is another: %+v", now)
+		t.Errorf("cluster = %+v, want the same term and 3 members", now)
 	}
 	n.Put("/v1/locks/nightly", "lease", held.Lease).Want(t, 200)
 
@@ -140,7 +140,7 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 	}
 	before := snapshotDir(t, stopped.Dir)
 	var d diagnosis
-	chaos.Until(t, 10*time.Second, "the others to warn that the group misses this one", func() error {
+	chaos.Until(t, 10*time.Second, "the other nodes to warn about the stopped member", func() error {
 		d = runDoctor(t, stopped)
 		for _, f := range d.Findings {
 			if f.Check == doctor.Cluster && f.Severity == doctor.Warn {
@@ -160,7 +160,7 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 	stopped.Start()
 	g.AwaitReady()
 	// n learns within one ping that the member is back.
-	chaos.Until(t, 10*time.Second, "the group to be as it was", func() error {
+	chaos.Until(t, 10*time.Second, "the cluster to recover", func() error {
 		if now := n.Get("/v1/cluster").Want(t, 200).Body; now.Tolerance != 1 || len(now.Members) != 3 {
 			return fmt.Errorf("%+v", now)
 		}

@@ -30,7 +30,7 @@ func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	other := chaos.Empty(t).Add(n.Name, "--cluster-size", "1", "--join", n.Peer)
 	other.Start()
-	chaos.Until(t, 10*time.Second, "the sidecar to be refused", func() error {
+	chaos.Until(t, 10*time.Second, "the sidecar to be rejected", func() error {
 		if !strings.Contains(other.Log(), "give each sidecar its own --node") {
 			return errors.New("it is not")
 		}
@@ -78,7 +78,7 @@ func TestDoctor_SplitBrainSeenByLocalNode_Warns(t *testing.T) {
 	other.Wait()
 	other.Tell("--cluster-size", "1", "--join", lone.Peer)
 	other.Start()
-	chaos.Until(t, 20*time.Second, "doctor to warn of the other group", func() error {
+	chaos.Until(t, 20*time.Second, "doctor to warn about the other cluster", func() error {
 		for _, f := range runDoctor(t, lone).Findings {
 			if f.Check == doctor.Cluster && f.Severity == doctor.Warn &&
 				strings.Contains(f.Message, "another cluster grants the same locks; "+other.Name+" at "+other.Peer) {

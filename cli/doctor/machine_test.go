@@ -35,7 +35,7 @@ func (f findings) want(t *testing.T, v Severity, c Check, parts ...string) {
 			return
 		}
 	}
-	t.Errorf("no %s of %s that says %q:\n%+v", v, c, parts, f.forCheck(c))
+	t.Errorf("no %s finding for check %s contains %q:\n%+v", v, c, parts, f.forCheck(c))
 }
 
 // validConfig returns a valid configuration that uses free ports.

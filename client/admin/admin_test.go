@@ -178,7 +178,7 @@ func TestRemoveMember_NoResponse_IsRetried(t *testing.T) {
 		s.Next(path).Refuse(404, "no_such_member")
 		got := <-done
 		if got.err != nil {
-			t.Errorf("removed by an attempt that was not answered, and yet: %v", got.err)
+			t.Errorf("got error %v, want nil: an attempt whose response was lost removed the member", got.err)
 		}
 		wantEqual(t, got.removed, &api.Removed{MemberRef: api.MemberRef{ID: "n_abc"}})
 

@@ -164,7 +164,7 @@ func TestSidecar_SavedValue_IsVisibleToNextHolder(t *testing.T) {
 			t.Errorf("saved after the loss: %v", err)
 		}
 		if at, err := next.Load(t.Context()); string(at) != "4" || err != nil {
-			t.Errorf("the next holder goes on at %q, %v", at, err)
+			t.Errorf("next holder's Load() = %q, %v; want 4, nil", at, err)
 		}
 		if err := next.Save(t.Context(), nil); err != nil {
 			t.Error(err)

@@ -97,7 +97,7 @@ func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 		s.Next(campaign).Refuse(403, "forbidden")
 		again := s.Next(campaign)
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrForbidden) {
-			t.Errorf("refused: %v", err)
+			t.Errorf("IsLeader() = %v, want ErrForbidden", err)
 		}
 		again.Grant(7)
 		if err := e.IsLeader(background); err != nil {

@@ -21,12 +21,12 @@ tests:
           - exp_labels: {severity: warning, job: sidelock, instance: a}
             exp_annotations:
               summary: "sidelock: a cannot be scraped"
-              description: "Locks work while a majority of the voters is alive. Run `sidelock status` on that machine. If it gets no answer, read the end of the log."
+              description: "Locks remain available as long as the cluster has quorum. Run `sidelock status` on that machine. If the sidecar does not respond, check its latest log entries."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocktargetdown
           - exp_labels: {severity: warning, job: default/web-sidelock, instance: c}
             exp_annotations:
               summary: "default/web-sidelock: c cannot be scraped"
-              description: "Locks work while a majority of the voters is alive. Run `sidelock status` on that machine. If it gets no answer, read the end of the log."
+              description: "Locks remain available as long as the cluster has quorum. Run `sidelock status` on that machine. If the sidecar does not respond, check its latest log entries."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocktargetdown
 
   - name: no Raft leader
@@ -43,8 +43,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
-              summary: "sidelock: no sidecar knows a Raft leader"
-              description: "No lock can be granted or renewed. Lock holders stop their work when their TTL ends. `sidelock status` names the missing voters: start them again."
+              summary: "sidelock: the cluster has no Raft leader"
+              description: "No lock can be granted or renewed. Lock holders will stop working when their TTL expires. Run `sidelock status` to find the missing voters, and restart them."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocknoleader
 
   - name: a nightly job that nobody has done
@@ -61,8 +61,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock, name: nightly}
             exp_annotations:
-              summary: "sidelock: nobody has done nightly for 1h 0m 0s"
-              description: "A round of this job is due and was not begun, or it has failed. `sidelock show nightly` shows the last one, with its machine and exit code."
+              summary: "sidelock: job nightly has been overdue for 1h 0m 0s"
+              description: "A round of this job is due but has not started, or has failed. `sidelock show nightly` shows the last round, with its machine and exit code."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockroundundone
 
   - name: a Raft leader that commits nothing
@@ -79,7 +79,7 @@ tests:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
               summary: "sidelock: the Raft leader has committed nothing for 2m 0s"
-              description: "No lock can be granted or renewed. The voters answer, but the log does not reach a majority of them. Check the network between them, above all its MTU, and their disks."
+              description: "No lock can be granted or renewed. The voters respond, but log entries are not replicated to a quorum. Check their disks and the network between them, especially its MTU."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocknocommits
 
   - name: no sidecar can be scraped
@@ -102,7 +102,7 @@ tests:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
               summary: "sidelock: no sidecar can be scraped"
-              description: "Run `sidelock status` on one of their machines. If it prints `healthy`, only Prometheus cannot reach them. If no sidecar runs, no lock can be granted or renewed."
+              description: "Run `sidelock status` on one of their machines. If it prints `healthy`, the problem is between Prometheus and the sidecars. If no sidecar is running, no lock can be granted or renewed."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockdown
 
   - name: no failure tolerance left
@@ -126,8 +126,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
-              summary: "sidelock: if one more voter is lost, the group stops"
-              description: "Locks still work. `sidelock members` shows the missing sidecar. Start it again, or add another one."
+              summary: "sidelock: one more voter failure will cause quorum loss"
+              description: "Locks are still available. Run `sidelock members` to find the missing node, then restart it or add another one."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocknotolerance
 
   - name: more than one group where one is meant
@@ -144,8 +144,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
-              summary: "sidelock: 2 groups instead of one"
-              description: "Each group may grant the same lock, so two jobs may run at once. Keep one group. The runbook says how to move the sidecars of the other."
+              summary: "sidelock: 2 clusters instead of one (split brain)"
+              description: "Each cluster can grant the same lock, so two jobs may run concurrently. Keep one cluster, and see the runbook for how to move the other nodes into it."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockseveralclusters
 
   - name: leases expire faster than usual
@@ -163,7 +163,7 @@ tests:
           - exp_labels: {severity: warning, job: sidelock}
             exp_annotations:
               summary: "sidelock: 100 leases expired within 5 minutes, far more than usual"
-              description: "Lock holders crash, pause, or do not release their locks. Others may have these locks now. `sidelock watch` shows each lock that expires, and its holder."
+              description: "Lock holders are crashing, pausing, or failing to release their locks, which other clients may now hold. Run `sidelock watch` to see each expiring lock and its holder."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockexpiryspike
 
   - name: the Raft leader changes too often
@@ -198,8 +198,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock-link, instance: b}
             exp_annotations:
-              summary: "sidelock-link: b lost the Raft leader 58 times within 15 minutes, and others did not"
-              description: "Locks work. Requests of its applications wait up to a few seconds each time. Mend the network of that machine, or give it more CPU time."
+              summary: "sidelock-link: b lost the Raft leader 58 times within 15 minutes, while other nodes did not"
+              description: "Locks are still available, but requests to this node stall for up to a few seconds each time. Fix the network of that machine, or give it more CPU."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklinkflapping
 
   - name: a slow disk
@@ -219,8 +219,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock, instance: a}
             exp_annotations:
-              summary: "sidelock: one of 100 synced writes of a takes 375ms or longer"
-              description: "Locks work, but new ones may be slow, and the Raft leader may change. Find out what else writes to that disk."
+              summary: "sidelock: p99 fsync latency on a is 375ms"
+              description: "Locks are still available, but acquiring them may be slow and the Raft leader may change. Check what else is writing to that disk."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockslowfsync
 
   - name: a certificate that ends soon
@@ -241,8 +241,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock, instance: a, use: peer}
             exp_annotations:
-              summary: "sidelock: the peer certificate of a ends in 13d 23h 50m 0s"
-              description: "When it ends, new connections fail. The sidecar's log names the file. Replace it as the runbook says. No restart is needed. If the new file is not used, the log says why."
+              summary: "sidelock: the peer certificate of a expires in 13d 23h 50m 0s"
+              description: "Once it expires, new connections will fail. Replace the file named in the sidecar's log, as described in the runbook. No restart is needed. If the new file is rejected, the reason is logged."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockcertificateexpiry
 
   - name: a certificate that has ended
@@ -256,8 +256,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock, instance: a, use: peer}
             exp_annotations:
-              summary: "sidelock: the peer certificate of a ended 9m 0s ago"
-              description: "Only open connections still work. After the next fault of the network, this sidecar is cut off, and the group may stop. Replace the certificate now, as the runbook says. No restart is needed."
+              summary: "sidelock: the peer certificate of a expired 9m 0s ago"
+              description: "Only established connections still work. The next network interruption will isolate this node, and the cluster may lose quorum. Replace the certificate now, as described in the runbook. No restart is needed."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockcertificateexpiry
 
   - name: sizes at 80 % of their limits
@@ -288,27 +288,27 @@ tests:
           - exp_labels: {severity: warning, limit: leases, job: sidelock}
             exp_annotations:
               summary: "sidelock: leases are at 80% of the limit"
-              description: "At the limit, new locks are refused. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
+              description: "At the limit, new locks are rejected. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
           - exp_labels: {severity: warning, limit: bytes, job: sidelock}
             exp_annotations:
-              summary: "sidelock: bytes of names and metadata are at 90% of the limit"
-              description: "At the limit, new locks are refused. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
+              summary: "sidelock: the size of names and metadata is at 90% of the limit"
+              description: "At the limit, new locks are rejected. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
           - exp_labels: {severity: warning, limit: values, job: sidelock}
             exp_annotations:
-              summary: "sidelock: values of locks are at 85% of the limit"
-              description: "At the limit, new values are refused. Locks are granted as before. Delete values that nobody needs, or raise the limit."
+              summary: "sidelock: lock values are at 85% of the limit"
+              description: "At the limit, new values are rejected. Locks are still granted. Delete unused values, or raise the limit."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
           - exp_labels: {severity: warning, limit: streams, job: sidelock, instance: a}
             exp_annotations:
               summary: "sidelock: streams of a are at 95% of the limit"
-              description: "At the limit, new streams are refused, and `sidelock run` gets no lock here. Spread the clients over more sidecars."
+              description: "At the limit, new streams are rejected, and `sidelock run` cannot acquire locks through this sidecar. Spread the clients over more sidecars."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
           - exp_labels: {severity: warning, limit: disk, job: sidelock, instance: a}
             exp_annotations:
               summary: "sidelock: the disk of a is 89% full"
-              description: "Make room on the disk. If it is full, the sidecar stops."
+              description: "Free up disk space. The sidecar exits if the disk fills up."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
 
   - name: requests that are refused for a limit
@@ -327,13 +327,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock, op: lock_acquire, code: too_many_waiters}
             exp_annotations:
-              summary: "sidelock: lock_acquire is refused with too_many_waiters"
-              description: "Clients fail if this lasts. The runbook says what the code means, and what to do."
+              summary: "sidelock: lock_acquire requests are rejected with too_many_waiters"
+              description: "Clients will fail if this persists. See the runbook for the meaning of the error code and how to fix it."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockrefusing
           - exp_labels: {severity: warning, job: sidelock, op: lock_renew, code: unauthenticated}
             exp_annotations:
-              summary: "sidelock: lock_renew is refused with unauthenticated"
-              description: "Clients fail if this lasts. The runbook says what the code means, and what to do."
+              summary: "sidelock: lock_renew requests are rejected with unauthenticated"
+              description: "Clients will fail if this persists. See the runbook for the meaning of the error code and how to fix it."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockrefusing
       - {alertname: SidelockFull, eval_time: 5m, exp_alerts: []}
       - alertname: SidelockFull
@@ -341,8 +341,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock-full}
             exp_annotations:
-              summary: "sidelock-full: new locks are refused, because a limit of the group is reached"
-              description: "Held locks are still renewed. `sidelock locks` shows who holds many. Release those that nobody uses, or raise the limit."
+              summary: "sidelock-full: new locks are rejected because a cluster limit has been reached"
+              description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockfull
 
   - name: a queue that grows
@@ -358,8 +358,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock}
             exp_annotations:
-              summary: "sidelock: more and more clients wait, 120 more than 10 minutes ago"
-              description: "Some lock is asked for more often than it becomes free. `sidelock locks` shows which one, and `sidelock show NAME` why its holders take so long."
+              summary: "sidelock: the number of queued clients grew by 120 in 10 minutes"
+              description: "A lock is being requested faster than it is released. `sidelock locks` shows which one, and `sidelock show NAME` shows why its holders take so long."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockqueuegrows
 
   - name: an upgrade that is not finished
@@ -377,6 +377,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock}
             exp_annotations:
-              summary: "sidelock: sidecars run different releases"
-              description: "Locks work. `sidelock members` shows the versions. Finish the upgrade."
+              summary: "sidelock: sidecars are running different versions"
+              description: "Locks are still available. `sidelock members` shows the versions. Finish the upgrade."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockversionskew

@@ -88,7 +88,7 @@ func TestAcquireKey_CallerDisconnects_KeepsGrant(t *testing.T) {
 	s := withSession()
 	answer, err := HandleKV(s.newRequest("PUT", "acquire="+sessionID1))
 	if err != nil || answer.Body != true || s.cause != locks.ErrRetryableCancel || len(s.commands) != 1 {
-		t.Fatalf("%+v, %v after %+v; the command ends because of %v", answer, err, s.commands, s.cause)
+		t.Fatalf("%+v, %v after %+v; command's cancellation cause = %v", answer, err, s.commands, s.cause)
 	}
 	c := s.commands[0]
 	if c.Name != "app:lock" || c.Lease != "sl_consul-"+sessionID1 || c.Fields != lease.FieldLease ||
@@ -112,7 +112,7 @@ func TestReleaseKey_CallerDisconnects_IsAbandoned(t *testing.T) {
 	s := withSession("app:lock")
 	_, err := HandleKV(s.newRequest("PUT", "release="+sessionID1))
 	if err != nil || s.cause != context.Canceled || s.commands[0].Op != lease.OpRelease || s.commands[0].Token != 17 {
-		t.Errorf("%+v, %v; the command ends because of %v", s.commands, err, s.cause)
+		t.Errorf("%+v, %v; command's cancellation cause = %v", s.commands, err, s.cause)
 	}
 }
 
@@ -199,7 +199,7 @@ func TestGetKey_ResponseAfterExpiry_ShowsNoHolder(t *testing.T) {
 			return lease.QueryResult{Info: &lease.ResourceInfo{Index: 900, Holders: []lease.Holder{holder}}}, nil
 		}
 		if answer, err := HandleKV(s.newRequest("GET", "")); err != nil || (answer.Body != nil) != held {
-			t.Errorf("an answer that took %v: %+v, %v", late, answer, err)
+			t.Errorf("read with a latency of %v: got %+v, %v", late, answer, err)
 		}
 	}
 }

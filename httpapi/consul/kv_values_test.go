@@ -157,7 +157,7 @@ func TestListKeys_WithIndex_BlocksUntilPrefixChanges(t *testing.T) {
 			time.AfterFunc(5*time.Second, func() { g.doKV(c.method, c.target, "") })
 			_, err = HandleKV(g.newRequest("GET", fmt.Sprintf("app?recurse&wait=9s&index=%d", list.Index), ""))
 			if took := (g.Boot() - began).Round(time.Second); err != nil || took != c.after {
-				t.Errorf("%s %s: answered after %v, %v", c.method, c.target, took, err)
+				t.Errorf("%s %s: responded after %v with error %v", c.method, c.target, took, err)
 			}
 		}
 	})
@@ -263,7 +263,7 @@ func TestListKeys_OthersWrite_ClientDoesNotSpin(t *testing.T) {
 		}
 		close(stop)
 		if answers > 50 {
-			t.Errorf("%d answers in 10 s", answers)
+			t.Errorf("got %d responses in 10s, want at most 50", answers)
 		}
 	})
 }
@@ -283,7 +283,7 @@ func TestAcquireKey_Abandoned_DoesNotOverwriteLaterValue(t *testing.T) {
 		}
 		answer, err := HandleKV(first)
 		if got := g.doKV("GET", "members/pg1", ""); got != "members/pg1=running@P1" {
-			t.Errorf("%s, after the answer %+v, %v to the first call", got, answer, err)
+			t.Errorf("got %s after the first request returned %+v, %v", got, answer, err)
 		}
 	})
 }

@@ -23,7 +23,7 @@ func TestDocs_ExampleAccessFile_IsValid(t *testing.T) {
 	_, line, _ := strings.Cut(file, "key: ")
 	example := strings.Fields(line)[0]
 	if _, err := load([]byte(file)); err == nil || !strings.Contains(err.Error(), "example from the documentation") {
-		t.Errorf("the key that everybody can read: %v", err)
+		t.Errorf("loading the documentation's example key: got %v, want it rejected", err)
 	}
 	ring, err := load([]byte(strings.Replace(file, example, webKey, 1)))
 	if err != nil {

@@ -65,7 +65,7 @@ func TestNameRanges_CoverExactlyAllowedNames(t *testing.T) {
 					}
 				}
 				if !strings.HasPrefix(s.Prefix, keys.CommonPrefix(spans)) {
-					t.Errorf("%s: %q does not begin with the common %q", prefixes, s.Prefix, keys.CommonPrefix(spans))
+					t.Errorf("%s: %q does not have the common prefix %q", prefixes, s.Prefix, keys.CommonPrefix(spans))
 				}
 			}
 			if !slices.Equal(got, want) {

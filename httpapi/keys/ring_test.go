@@ -44,7 +44,7 @@ func TestLoad_PermissionsChanged_CancelsKeyContext(t *testing.T) {
 		"every name":                 {fileEntry("web", webKey, "[read, write]", "['*']"), false},
 		"another name":               {fileEntry("www", webKey, "[read, write]", "[web, jobs]"), false},
 		"another key of the name":    {fileEntry("web", otherKey, "[read, write]", "[web, jobs]"), false},
-		"another key took its place": {fileEntry("web", otherKey, "[read, write]", "[web, jobs]") + fileEntry("old", webKey, "[read, write]", "[web, jobs]"), false},
+		"replaced with a second key": {fileEntry("web", otherKey, "[read, write]", "[web, jobs]") + fileEntry("old", webKey, "[read, write]", "[web, jobs]"), false},
 	} {
 		ring, err := load([]byte("keys:\n" + before))
 		if err != nil {
@@ -55,7 +55,7 @@ func TestLoad_PermissionsChanged_CancelsKeyContext(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if stays := web.Context.Err() == nil; stays != tc.stays || stays != (ring.Find(webKey) == web) {
-			t.Errorf("%s: its life goes on: %v", name, stays)
+			t.Errorf("%s: key context active = %v, or Find disagrees", name, stays)
 		}
 		if now := ring.Find(webKey); now != nil && now.Context.Err() != nil {
 			t.Errorf("%s: a key in force has no life", name)
@@ -94,7 +94,7 @@ func TestLoad_QuotaChanged_KeepsKeyContext(t *testing.T) {
 	}
 	if err := ring.Load([]byte("keys:\n" + fileEntry("ops", opsKey, "[read]", "[web]"))); err != nil ||
 		before.Context.Err() == nil {
-		t.Errorf("%v; the life of a key that is gone goes on", err)
+		t.Errorf("Load() = %v, want nil and the removed key's context canceled", err)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestFind_IsConstantTime(t *testing.T) {
 		ast.Inspect(loop.Body, func(n ast.Node) bool {
 			switch n := n.(type) {
 			case *ast.ReturnStmt, *ast.BranchStmt, *ast.IfStmt, *ast.SwitchStmt:
-				t.Errorf("the loop has a %T: its length would tell something of the key", n)
+				t.Errorf("the loop has a %T: its timing could leak information about the key", n)
 			case *ast.BinaryExpr:
 				t.Errorf("the loop compares with %s", n.Op)
 			case *ast.SelectorExpr:

@@ -10,7 +10,7 @@ export const key = {
 
 /** A failed request: a problem document plus the API key that was sent, or status 0 if there was no response. */
 export class Problem extends Error {
-  constructor({ status = 0, code = 'unreachable', detail = 'the sidecar does not answer' } = {}) {
+  constructor({ status = 0, code = 'unreachable', detail = 'the sidecar is not responding' } = {}) {
     super(detail);
     Object.assign(this, { status, code });
   }

@@ -50,7 +50,7 @@ function missing(name) {
   const known = (cluster.now?.members ?? []).filter((m) => m.name === name);
   if (!name || known.some((m) => m.healthy)) return '';
   if (known.length) return 'is unreachable';
-  return cluster.now?.raft_leader ? 'has left the group' : ''; // without a Raft leader, the list may omit proxies
+  return cluster.now?.raft_leader ? 'has left the cluster' : ''; // without a Raft leader, the list may omit proxies
 }
 
 /** Reads use the local replica, which works without quorum. A proxy has no replica. */
@@ -201,7 +201,7 @@ async function round() {
   link.up = results[0].reason?.status !== 0; // the sidecar serves the cluster request locally
   if (link.up) link.heard = performance.now();
   const worst = link.up && problems[0];
-  if (worst) notice(`${capital(worst.message)} (${worst.code ?? 'a fault of this page'}).`);
+  if (worst) notice(`${capital(worst.message)} (${worst.code ?? 'internal UI error'}).`);
   else notice('');
   sayLink();
   clearTimeout(timer);
@@ -253,7 +253,7 @@ async function resume() {
       if (!(p instanceof Problem)) reportError(p);
       if (signal.aborted) return undefined;
       if (p.status === 401) return askKey(p);
-      happened.trouble(p.status === 0 ? '' : `${capital(p.message)} (${p.code ?? 'a fault of this page'}). Events follow when this is over.`);
+      happened.trouble(p.status === 0 ? '' : `${capital(p.message)} (${p.code ?? 'internal UI error'}). Events will resume once this is resolved.`);
     }
     if (signal.aborted) return undefined;
     refresh(); // determines whether the sidecar is down or only the stream broke
@@ -293,7 +293,7 @@ function useKey(event) {
   event.preventDefault();
   const given = byID('key').value.trim();
   if (!/^[\x21-\x7e]+$/.test(given)) {
-    text(byID('key-wrong'), 'A key is printable ASCII without spaces.');
+    text(byID('key-wrong'), 'An API key must be printable ASCII without spaces.');
     show(byID('key-wrong'), true);
     return;
   }
@@ -309,7 +309,7 @@ const linkWords = {
   locked: () => 'needs an API key',
   live: () => 'live',
   paused: (age, stale) => (stale > lively ? `connected, data is ${duration(stale)} old` : 'connected, countdowns are paused'),
-  slow: (age) => `no answer for ${duration(age)}`,
+  slow: (age) => `no response for ${duration(age)}`,
   lost: (age) => `disconnected for ${duration(age)}`,
   waiting: () => 'connecting',
 };
@@ -333,10 +333,10 @@ function sayLink() {
   text(byID('link'), linkWords[state](age, staleness()));
   link.ever ||= link.up;
   if (state === 'lost' && before !== 'lost') {
-    announce('The connection to the sidecar is lost.');
+    announce('Lost the connection to the sidecar.');
     showMembers(true);
   }
-  if (link.up && before === 'lost') announce('The connection to the sidecar is back.');
+  if (link.up && before === 'lost') announce('Reconnected to the sidecar.');
   sayVerdict(state, age);
   show(byID('first'), lists.every(([l]) => l.empty) && state !== 'lost');
   tick(state === 'lost' ? standing.all : cluster.now && !renews(cluster.now) ? standing.cluster : standing.none);
@@ -347,7 +347,7 @@ function sayVerdict(state, age) {
   const v = verdict(cluster.now);
   if (state === 'lost') {
     v.because = `Everything below is ${duration(age)} old. Last known state: ${v.headline}`;
-    [v.mood, v.headline] = ['unknown', `${cluster.now.node.name} does not answer`];
+    [v.mood, v.headline] = ['unknown', `${cluster.now.node.name} is not responding`];
   } else if (staleness() > lively) {
     v.because = [v.because, `Locks and elections below are ${duration(staleness())} old, and their countdowns are paused`].filter(Boolean).join('. ');
   }

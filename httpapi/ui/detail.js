@@ -29,9 +29,9 @@ export function detail(what) {
   const lost = el('ol', { class: 'past' });
   const past = el('ol', { class: 'past' });
   const line = chart(what.kind, { named: false });
-  const lineTitle = el('h3', { hidden: true }, 'Time line');
+  const lineTitle = el('h3', { hidden: true }, 'Timeline');
   const lostTitle = el('h3', { hidden: true }, 'Recent losses');
-  const pastTitle = el('h3', { hidden: true }, 'Last events');
+  const pastTitle = el('h3', { hidden: true }, 'Recent events');
   byID('detail-body').replaceChildren(state, round, value, holders, queueTitle, queue, lineTitle, line.node, lostTitle, lost, pastTitle, past);
   setName(byID('detail-title'), what.name);
 
@@ -47,11 +47,11 @@ export function detail(what) {
     text(state, summary(what, body, holding, waiting));
     text(round, body.round ? lastRound(body.round) : '');
     show(round, Boolean(body.round));
-    text(value, body.value_version ? `It has a value of ${plural(body.value_size, 'byte')}, version ${body.value_version}` : '');
+    text(value, body.value_version ? `Stored value: ${plural(body.value_size, 'byte')}, version ${body.value_version}` : '');
     show(value, Boolean(body.value_version));
     holderList(holding.slice(0, mostShown));
     queueList(counted(waiting.slice(0, mostShown), (w) => w.owner));
-    text(queueTitle, what.kind === 'lock' ? 'Waiting, next one first' : 'Standing by, next one first');
+    text(queueTitle, what.kind === 'lock' ? 'Waiting, in queue order' : 'Standing by, in queue order');
     show(queueTitle, waiting.length > 0);
     show(queue, waiting.length > 0);
   };
@@ -76,7 +76,7 @@ const mostShown = 100; // applies to holders and to waiters; there may be thousa
 function summary(what, body, holding, waiting) {
   const noun = what.kind === 'lock' ? 'Lock' : 'Election';
   const has = holding.length === 0 ? (what.kind === 'lock' ? 'free' : 'no leader')
-    : what.kind === 'election' ? 'led' : body.limit === null ? 'shared' : body.limit > 1 ? `held by ${holding.length} of ${body.limit}` : 'held';
+    : what.kind === 'election' ? 'has a leader' : body.limit === null ? 'shared' : body.limit > 1 ? `held by ${holding.length} of ${body.limit}` : 'held';
   const more = (n, whose) => (n > mostShown ? `; the first ${mostShown} of ${n} ${whose} are shown` : '');
   return `${noun}, ${has}${more(holding.length, 'holders')}${more(waiting.length, 'waiting')}`;
 }
@@ -128,14 +128,14 @@ function force(what, holder) {
   const { token } = holder;
   const sidecar = what.sidecar();
   const noun = what.kind;
-  return el('details', { class: 'force' }, el('summary', {}, 'Release by force'),
-    el('p', {}, `Run one of these on the machine of ${sidecar?.name ?? 'this sidecar'} (in a container: inside it), as the user of the sidecar or as root. The holder is told the reason.`),
-    el('h4', {}, 'The holder may still run'),
-    el('p', {}, `The ${noun} is free when its holder releases it, at the latest when the time left is over.`),
+  return el('details', { class: 'force' }, el('summary', {}, 'Force release'),
+    el('p', {}, `Run one of these on the machine of ${sidecar?.name ?? 'this sidecar'} (inside its container, if any), as the sidecar's user or root. The reason is sent to the holder.`),
+    el('h4', {}, 'The holder may still be running'),
+    el('p', {}, `The ${noun} becomes free when its holder releases it, or at the latest when its TTL expires.`),
     copied(command(what, token)),
     ...stopping(holder),
     el('h4', {}, 'The holder is certainly dead'),
-    el('p', {}, `The ${noun} is free at once. If the holder runs after all, two work at the same time.`),
+    el('p', {}, `The ${noun} is freed immediately. If the holder is in fact still running, it will overlap with the next one.`),
     copied(`${command(what, token)} --immediate`));
 }
 
@@ -146,9 +146,9 @@ function force(what, holder) {
 function stopping({ owner, metadata }) {
   const job = processOf(owner);
   if (metadata.command) {
-    return [el('p', {}, `sidelock ends ${metadata.command}${job ? ` on ${job.host}` : ''} itself. Do not kill sidelock, or the job goes on beside the next one.`)];
+    return [el('p', {}, `sidelock will terminate ${metadata.command}${job ? ` on ${job.host}` : ''} itself. Do not kill sidelock, or the job will overlap with the next one.`)];
   }
-  return job ? [el('p', {}, `If it hangs, end it on ${job.host}, and what it has started:`), copied(job.command)]
+  return job ? [el('p', {}, `If it hangs, kill it and its child processes on ${job.host}:`), copied(job.command)]
     : [el('p', {}, 'If it hangs, stop it.')];
 }
 
@@ -176,8 +176,8 @@ function event(e) {
     el('span', { class: 'also more' }, [
       e.token && `token ${e.token}`,
       e.event.startsWith('value_') && e.value_version && `version ${e.value_version}, ${plural(e.value_size, 'byte')}`,
-      end && e.held_ms !== undefined ? `held ${fine(e.held_ms)}, last renewed ${fine(e.last_renewed_ago_ms)} before the end` : '',
-      e.via_node && `through ${e.via_node}`,
+      end && e.held_ms !== undefined ? `held ${fine(e.held_ms)}, last renewed ${fine(e.last_renewed_ago_ms)} earlier` : '',
+      e.via_node && `via ${e.via_node}`,
     ].filter(Boolean).join(' · ')));
   return [line, () => {}];
 }

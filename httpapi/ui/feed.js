@@ -27,7 +27,7 @@ export function feed() {
   };
   const paint = () => {
     asked = 0;
-    text(byID('feed-count'), readers.size && fresh.length ? `${plural(fresh.length, 'event')}${fresh.length === kept ? ' or more' : ''} to come when you leave the list` : '');
+    text(byID('feed-count'), readers.size && fresh.length ? `${plural(fresh.length, 'event')}${fresh.length === kept ? ' or more' : ''} pending until you leave the list` : '');
     if (readers.size) return;
     fresh.forEach((e) => insert(list, e));
     fresh = [];
@@ -62,7 +62,7 @@ export function feed() {
     },
     /** Adds cluster changes, which are not part of the stream. */
     group(changes) {
-      for (const change of changes) put({ event: 'group', at: new Date().toISOString(), ...change });
+      for (const change of changes) put({ event: 'cluster', at: new Date().toISOString(), ...change });
     },
     /** Marks a gap in the events, unless no event precedes it. */
     gap() {
@@ -81,7 +81,7 @@ export function feed() {
     },
     /** Removes all events except cluster changes, which a stream cannot replay. */
     clear() {
-      fresh = fresh.filter((e) => e.event === 'group');
+      fresh = fresh.filter((e) => e.event === 'cluster');
       newest = '';
       readers.clear();
       list.querySelectorAll('li:not(.group)').forEach((li) => li.remove());
@@ -101,14 +101,14 @@ function insert(list, e) {
 }
 
 function line(e) {
-  if (e.event === 'gap') return el('li', { class: 'gap' }, 'Events are missing here: the sidecar no longer remembers them.');
-  const what = e.event === 'group' ? [e.words] : [link(e.kind, e.name), ' ', ownerOf(e), el('span', { class: 'also' }, extra(e))];
+  if (e.event === 'gap') return el('li', { class: 'gap' }, 'Events are missing here: the sidecar no longer retains them.');
+  const what = e.event === 'cluster' ? [e.words] : [link(e.kind, e.name), ' ', ownerOf(e), el('span', { class: 'also' }, extra(e))];
   return el('li', { class: lineClass(e) },
     el('time', { datetime: e.at, title: e.at }, timeOfDay(e.at)), ' ',
     el('span', { class: 'event' }, e.event.replace('_', ' ')), ' ', el('span', {}, ...what));
 }
 
-const lineClass = (e) => (e.event === 'group' ? `group${e.bad ? ' bad' : ''}` : isEnd(e.event) && e.event !== 'released' ? 'bad' : e.event);
+const lineClass = (e) => (e.event === 'cluster' ? `group${e.bad ? ' bad' : ''}` : isEnd(e.event) && e.event !== 'released' ? 'bad' : e.event);
 
 /**
  * Returns an event's details. The token appears only in the detail panel, because sixteen digits per line are

@@ -66,7 +66,7 @@ export function list(noun, has, draw) {
     const waited = all.filter((i) => has.waiting(i) > 0).length;
     text(byID(`${noun}-count`), items.length ? `${search ? `${all.length} of ${total}` : total}${waited ? `, ${waited} with ${has.queue}` : ''}` : '');
     l.empty = items.length === 0 && !search;
-    text(byID(`${noun}-none`), search ? `No ${noun} with “${search}” in the name or the owner.${free ? '' : ' The time line has those that are free too.'}` : `No ${noun}.`);
+    text(byID(`${noun}-none`), search ? `No ${noun} with “${search}” in the name or the owner.${free ? '' : ' The timeline also shows free ones.'}` : `No ${noun}.`);
     show(byID(`${noun}-none`), all.length === 0);
     show(rows, all.length > 0);
     show(pages, all.length > perPage);

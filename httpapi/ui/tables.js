@@ -76,7 +76,7 @@ export const keptTable = (body) => keyed(body, (h) => [h.kind, h.name, h.owner, 
     cell('Token', { class: 'number' }, first.token === null ? '' : String(first.token)), state, safe);
   return [row, (h) => {
     row.classList.toggle('jeopardy', h.jeopardy);
-    text(state, h.jeopardy ? `in jeopardy: ${doubt(h.reason)}` : h.position ? `waiting, number ${h.position} in line` : h.state);
+    text(state, h.jeopardy ? `in jeopardy: ${doubt(h.reason)}` : h.position ? `queued at position ${h.position}` : h.state);
     if (h.valid_for_ms === null) still(safe, '');
     else countDown(safe, h.valid_for_ms, 'over', true);
   }];

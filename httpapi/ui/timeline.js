@@ -48,10 +48,10 @@ export function fitting(pasts) {
 
 /** Describes a grant in a sentence. */
 function tell(g) {
-  if (g.how === 'waiting') return `${g.owner} has waited for ${duration(Date.now() - g.since)}, and still waits`;
+  if (g.how === 'waiting') return `${g.owner} has been waiting for ${duration(Date.now() - g.since)}`;
   const held = fine((g.to ?? Date.now()) - g.from);
   return [`${g.owner} ${g.to === null ? 'has held it for' : 'held it for'} ${held}, from ${timeOfDay(g.from)}`,
-    g.waited > 0 && `had waited ${fine(g.waited)}`, g.to !== null && g.event, g.why && `“${g.why}”`, `through ${g.via}`].filter(Boolean).join(' · ');
+    g.waited > 0 && `had waited ${fine(g.waited)}`, g.to !== null && g.event, g.why && `“${g.why}”`, `via ${g.via}`].filter(Boolean).join(' · ');
 }
 
 /** Assigns each grant to the first lane that is free at its start, and returns the number of lanes. */
@@ -99,7 +99,7 @@ export function chart(kind, { named }) {
 
   const line = (first) => {
     const about = el('span', { class: 'also' });
-    const unknown = el('div', { class: 'unknown', title: 'The group does not remember what was before.' });
+    const unknown = el('div', { class: 'unknown', title: 'The cluster retains no earlier history.' });
     const bars = el('ol', { class: 'bars' });
     const lane = el('div', { class: 'lane' }, unknown, bars);
     const name = el('a', { href: `?${new URLSearchParams({ [kind]: first.name })}`, 'data-open': kind, 'data-name': first.name });

@@ -56,15 +56,15 @@ export const isEnd = (event) => ends.has(event);
 
 /** Describes the state of a job's latest round and when the next one is due. */
 export function lastRound(r) {
-  const how = r.state === 'failed' ? `failed with exit code ${r.exit}` : r.state === 'lost' ? 'was begun, and did not end' : r.state === 'done' ? 'is done' : 'runs';
-  const due = r.next_at && Date.parse(r.next_at) < Date.now() ? 'is due, and was not begun' : r.next_at && `is due at ${timeOfDay(r.next_at)}`;
+  const how = r.state === 'failed' ? `failed with exit code ${r.exit}` : r.state === 'lost' ? 'started but did not finish' : r.state === 'done' ? 'is done' : 'is running';
+  const due = r.next_at && Date.parse(r.next_at) < Date.now() ? 'is overdue' : r.next_at && `is due at ${timeOfDay(r.next_at)}`;
   return `Round ${r.name} ${how}: ${r.owner}, ${timeOfDay(r.began_at)}, ${fine(r.took_ms)}${due ? `. The next one ${due}` : ''}`;
 }
 
 const doubts = {
   no_leader: 'there is no Raft leader',
-  no_quorum: 'no majority answers',
-  outcome_unknown: 'no answer came',
+  no_quorum: 'there is no quorum',
+  outcome_unknown: 'no response was received',
 };
 
 /** Describes why a renewal failed, falling back to the error code. */
@@ -90,7 +90,7 @@ export function changes(before, now) {
     const old = was.get(m.id);
     if (!old) found.push({ words: `${called(m)} joined as ${m.role}` });
     else if (old.role !== m.role) found.push({ words: `${called(m)} is now ${m.role}, was ${old.role}` });
-    if (old && old.healthy !== m.healthy) found.push(m.healthy ? { words: `${called(m)} is back` } : { words: `${called(m)} is unreachable`, bad: true });
+    if (old && old.healthy !== m.healthy) found.push(m.healthy ? { words: `${called(m)} is reachable again` } : { words: `${called(m)} is unreachable`, bad: true });
   }
   const leader = now.raft_leader;
   if (!leader && before.raft_leader) found.push({ words: 'There is no Raft leader', bad: true });

@@ -157,7 +157,7 @@ func TestBootstrap_ExtraNode_JoinsCluster(t *testing.T) {
 		time.Sleep(time.Second)
 		out := w.nodes[0]
 		if _, ok := out.bootstrapped(); ok || len(out.storedPromises()) != 0 {
-			t.Fatal("a fourth node is in a group of three")
+			t.Fatal("a fourth node took part in bootstrapping a cluster of three")
 		}
 		r, _ := w.nodes[1].bootstrapped()
 		g := out.discoveredCluster()

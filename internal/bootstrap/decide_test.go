@@ -131,7 +131,7 @@ func TestDecide_PeerWritingPromise_IsNotFresh(t *testing.T) {
 		w.nodes[1].start(t)
 		time.Sleep(DefaultStabilityWindow + 500*time.Millisecond)
 		if w.nodes[0].running().Status().Phase != Writing && w.nodes[1].running().Status().Phase != Writing {
-			t.Fatalf("nobody is writing: %s; %s", w.nodes[0].waitReason(), w.nodes[1].waitReason())
+			t.Fatalf("no node is in the Writing phase: %s; %s", w.nodes[0].waitReason(), w.nodes[1].waitReason())
 		}
 		w.nodes[2].start(t)
 		w.nodes[3].start(t)

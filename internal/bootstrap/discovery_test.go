@@ -200,7 +200,7 @@ func TestDiscovery_LookupFails_RetainsAddresses(t *testing.T) {
 		d.set(nil)
 		time.Sleep(AddressTTL - 2*time.Second)
 		if u := n.running().Status().Candidates; !slices.Equal(u, addrsOf(0, 1)) {
-			t.Errorf("only %v is left right after an answer without the other", u)
+			t.Errorf("got candidates %v right after a lookup that omitted one, want both", u)
 		}
 		time.Sleep(4 * time.Second)
 		if u := n.running().Status().Union; !slices.Equal(u, addrsOf(0)) {

@@ -32,7 +32,7 @@ func startCluster(t *testing.T, w *simNetwork, ids ...string) string {
 func assertDiscovers(t *testing.T, n *simNode, cluster string, d time.Duration) {
 	t.Helper()
 	if !eventually(d, func() bool { return n.discoveredCluster() != nil }) {
-		t.Fatalf("%s met nobody: %s, %v", n.cfg.ID, n.waitReason(), n.failure())
+		t.Fatalf("%s discovered no cluster: %s, %v", n.cfg.ID, n.waitReason(), n.failure())
 	}
 	if g := n.discoveredCluster(); g.ClusterID != cluster {
 		t.Fatalf("%s met %+v, not %s", n.cfg.ID, g, cluster)
@@ -207,7 +207,7 @@ func TestJoin_ClusterUnreachable_RunCanBeRetried(t *testing.T) {
 		n.start(t)
 		assertDiscovers(t, n, cluster, 5*time.Second)
 		if s := n.running().Status(); s.Validate() != nil || s.Phase != Joining || s.ClusterID != cluster {
-			t.Errorf("says that it is %s, of cluster %q", s.Phase, s.ClusterID)
+			t.Errorf("got phase %s, cluster %q; want a valid Joining status", s.Phase, s.ClusterID)
 		}
 		for _, gone := range w.nodes[:2] {
 			gone.crash()
@@ -216,7 +216,7 @@ func TestJoin_ClusterUnreachable_RunCanBeRetried(t *testing.T) {
 			t.Errorf("formed %+v, promised %v", r, n.storedPromises())
 		}
 		if s := n.running().Status(); s.Validate() != nil || s.Phase != Fresh {
-			t.Errorf("says that it is %s, of cluster %q", s.Phase, s.ClusterID)
+			t.Errorf("got phase %s, cluster %q; want a valid Fresh status", s.Phase, s.ClusterID)
 		}
 		w.nodes[0].start(t)
 		if r, err := n.runAgain(time.Minute); err != nil || !r.MustJoin || r.ClusterID != cluster || r.Address != addrOf(0) {
@@ -252,7 +252,7 @@ func TestJoin_LostClusterExpires_AllowsNewBootstrap(t *testing.T) {
 		}
 		d.setDelay(0)
 		if r, err := n.runAgain(AddressTTL - 2*time.Second); err == nil {
-			t.Errorf("formed %+v at once", r)
+			t.Errorf("bootstrapped %+v without waiting", r)
 		}
 		if r, err := n.runAgain(time.Minute); err != nil || r.MustJoin {
 			t.Errorf("%+v, %v; waiting: %s", r, err, n.waitReason())

@@ -103,7 +103,7 @@ func (s schedule) run(t *testing.T) (err error) {
 		s.injectFaults(t, w)
 		w.reduceDelays()
 		if !w.awaitBootstrapped(s.size, 2*time.Minute) && !s.needsOperator(w) {
-			err = fmt.Errorf("no group of %d after all healed", s.size)
+			err = fmt.Errorf("no cluster of %d after all faults healed", s.size)
 			for _, n := range w.nodes {
 				err = fmt.Errorf("%w\n%s: %v %s %v", err, n.cfg.ID, n.storedPromises(), n.waitReason(), n.failure())
 			}

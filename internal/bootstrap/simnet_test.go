@@ -375,7 +375,7 @@ func (w *simNetwork) checkSingleCluster() error {
 		ids[r.ClusterID] += 0 // the ID is derived from the list and its voters
 	}
 	if len(ids) > 1 {
-		return fmt.Errorf("%d groups: %v", len(ids), ids)
+		return fmt.Errorf("got %d clusters, want at most 1: %v", len(ids), ids)
 	}
 	return nil
 }

@@ -182,7 +182,7 @@ func expectSingleCluster(size int) func(*simNetwork) error {
 			}
 		}
 		f, m := w.count()
-		return fmt.Errorf("%d have formed a group and %d met it, of %d in all", f, m, numNodes)
+		return fmt.Errorf("%d nodes bootstrapped a cluster and %d discovered it, of %d in total", f, m, numNodes)
 	}
 }
 
@@ -239,7 +239,7 @@ func TestTenNodes_MajorityClusterSize_NoSplitBrain(t *testing.T) {
 				}
 			})
 			if formed == 0 {
-				t.Error("no group came of any history with crashes")
+				t.Error("no history with crashes bootstrapped a cluster")
 			}
 		})
 	}
@@ -266,7 +266,7 @@ func TestBootstrap_DisjointSets_SplitBrainUnlessMajority(t *testing.T) {
 				}
 			}
 			if len(clusters) != groups {
-				t.Errorf("cluster size %d: %d groups, want %d", size, len(clusters), groups)
+				t.Errorf("cluster size %d: got %d clusters, want %d", size, len(clusters), groups)
 			}
 		})
 	}

@@ -18,7 +18,7 @@ func TestAppendEntries_LargeRequest_SentInChunks(t *testing.T) {
 		respond(b, func(cmd any) (any, error) {
 			req, size := cmd.(*raft.AppendEntriesRequest), 0
 			if requests++; req.PrevLogEntry != last || req.PrevLogTerm != 4 {
-				t.Errorf("the request follows %d of term %d, the last one ended with %d", req.PrevLogEntry, req.PrevLogTerm, last)
+				t.Errorf("got previous entry %d of term %d, want %d of term 4", req.PrevLogEntry, req.PrevLogTerm, last)
 			}
 			for _, e := range req.Entries {
 				last, size = e.Index, size+len(e.Data)

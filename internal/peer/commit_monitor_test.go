@@ -134,7 +134,7 @@ func TestCommitMonitor_TimeoutRunsOnlyWhileElectionHelps(t *testing.T) {
 					t.Error("it stopped leading too soon")
 				}
 				if !heartbeat(w, more, "b", "c") || w.checkStalled() == nil {
-					t.Error("it goes on leading")
+					t.Error("the stalled leader was not detected")
 				}
 				time.Sleep(stepDownInterval)
 				if w.checkStalled() != nil {

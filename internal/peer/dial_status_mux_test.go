@@ -31,7 +31,7 @@ func TestDialStatus_ProbeSucceedsAfterRejection_KeepsRejection(t *testing.T) {
 		}
 		b.Close()
 		if _, _, err := a.DialAddr(timeoutContext(t, time.Second), KindProbe, "b:5626"); err == nil {
-			t.Fatal("a closed port answers")
+			t.Fatal("dialing a closed port succeeded")
 		}
 		if f := a.DialStatus("b:5626"); f != (DialStatus{}) {
 			t.Errorf("after its end: %+v", f)

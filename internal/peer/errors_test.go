@@ -21,14 +21,14 @@ func TestHello_ReplacedCluster_ErrorMentionsRecovery(t *testing.T) {
 		err := p.verifyResponse(nil, pair[1], KindRaft, "10.0.0.1:5626", pair[0].NodeID,
 			helloResponse{OK: true, Hello: pair[0].hello(KindRaft, pair[0].NodeID)})
 		if err == nil {
-			t.Fatalf("%s: the answer was taken", what)
+			t.Fatalf("%s: the response was accepted, want an error", what)
 		}
 		checkReplaced(t, what, err.Error())
 	}
 	code, message := validateHello(now, other.hello(KindRaft, now.NodeID))
 	if code != CodeForeignCluster || strings.Contains(message, "recovery") ||
 		!strings.Contains(message, "correct --join") || !strings.Contains(message, "cluster-z") {
-		t.Errorf("a stranger: %q %s", code, message)
+		t.Errorf("unknown peer: got %q, %s", code, message)
 	}
 }
 

@@ -84,7 +84,7 @@ func TestRespondWhileBusy_OnlyIfRaftWouldAccept(t *testing.T) {
 			}}
 			ch := make(chan raft.RPCResponse, 1)
 			if got := in.respondWhileBusy(raft.RPC{Command: c.req, RespChan: ch}); got != c.want {
-				t.Fatalf("answered: %v", got)
+				t.Fatalf("respondWhileBusy = %v, want the opposite", got)
 			}
 			if !c.want {
 				return
@@ -124,7 +124,7 @@ func TestHeartbeat_Queued_GetsResponseWhenStoreLogsStarts(t *testing.T) {
 		synctest.Wait() // the heartbeat is now queued, since nothing reads Consumer
 		select {
 		case err := <-errs:
-			t.Fatalf("answered too early: %v", err)
+			t.Fatalf("responded too early: %v", err)
 		default:
 		}
 		start := time.Now()
@@ -161,7 +161,7 @@ func TestRPCQueue_NewerRequestFromLeader_SupersedesQueued(t *testing.T) {
 	}
 	q.add(rpc(&raft.InstallSnapshotRequest{}))
 	if len(q) != MaxQueuedRPCs+1 {
-		t.Fatal("a snapshot was refused without being read")
+		t.Fatal("a snapshot was rejected without being read")
 	}
 }
 
@@ -190,7 +190,7 @@ func TestAppendEntries_EntryNotSynced_IsAcknowledgedLater(t *testing.T) {
 			rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 			synctest.Wait()
 			if waits := len(answer) == 0; waits != c.waits {
-				t.Errorf("entry %d: the answer waits: %v", c.last, waits)
+				t.Errorf("entry %d: response deferred = %v, want the opposite", c.last, waits)
 			}
 			if c.waits {
 				close(in.cfg.Store.(deferredSyncStore).done)

@@ -62,7 +62,7 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 		direct.verifyIncarnation(first)
 		_, _, done := direct.trackConn(near, first)
 		if code, _ := direct.verifyIncarnation(second); code != CodeDuplicateNode {
-			t.Errorf("beside one that is heard: %q", code)
+			t.Errorf("duplicate of a directly connected node: got %q, want CodeDuplicateNode", code)
 		}
 		time.Sleep(2 * duplicateIdleTimeout)
 		if code, _ := direct.verifyIncarnation(second); code != "" {
@@ -74,7 +74,7 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 		viaLeader.verifyIncarnation(first)
 		viaLeader.SetConnectedToLeader("n")
 		if code, _ := viaLeader.verifyIncarnation(second); code != CodeDuplicateNode {
-			t.Errorf("beside one that others hear: %q", code)
+			t.Errorf("duplicate of a node connected to others: got %q, want CodeDuplicateNode", code)
 		}
 	})
 }

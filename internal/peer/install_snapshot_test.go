@@ -111,7 +111,7 @@ func TestInstallSnapshot_BelowStaleTail_ReportsStaleRaft(t *testing.T) {
 			return len(f.stale) > 0
 		}
 		if !send() {
-			t.Fatal("nobody was told")
+			t.Fatal("no notification was sent")
 		}
 		f.raft.Shutdown().Error()
 		f.trans.Close()

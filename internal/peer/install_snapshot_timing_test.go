@@ -86,7 +86,7 @@ func TestAppendEntries_RetriedDuringWrite_IsAccepted(t *testing.T) {
 		defer s.close()
 		s.f.store.setDelay(1500 * time.Millisecond) // the leader waits for 1 s
 		if resp, err := s.sendFirstEntry(); err == nil {
-			t.Fatalf("answered in time: %+v", resp)
+			t.Fatalf("got response %+v, want a timeout", resp)
 		}
 		if resp, err := s.sendFirstEntry(); err != nil || !resp.Success {
 			t.Errorf("repeated: %+v, %v", resp, err)

@@ -73,7 +73,7 @@ func TestDial_ByNodeID_UpdatesBothRegistries(t *testing.T) {
 			t.Fatal(err)
 		}
 		if h.NodeID != "id-b" || h.Name != "b" {
-			t.Fatalf("answered by %+v", h)
+			t.Fatalf("got hello %+v, want node b", h)
 		}
 		c.Write([]byte("ping"))
 		buf := make([]byte, 4)
@@ -122,7 +122,7 @@ func TestMux_ForeignCluster_IsRejectedWithBothIDs(t *testing.T) {
 			runSimulated(t, func(t *testing.T, n *simnet.Net) {
 				a := openMux(t, n, "a", func(_ *Config, id *Identity) { id.ClusterID = cluster })
 				b := openMux(t, n, "b", nil)
-				b.Handle(KindForward, func(net.Conn, Hello) { t.Error("a stranger got in") })
+				b.Handle(KindForward, func(net.Conn, Hello) { t.Error("an unknown peer was accepted") })
 				a.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
 				_, _, err := a.Dial(timeoutContext(t, time.Second), KindForward, "id-b")
 				he, ok := errors.AsType[*HelloError](err)
@@ -130,10 +130,10 @@ func TestMux_ForeignCluster_IsRejectedWithBothIDs(t *testing.T) {
 					t.Fatalf("%v", err)
 				}
 				if !strings.Contains(err.Error(), `"c1"`) || !strings.Contains(err.Error(), fmt.Sprintf("%q", cluster)) {
-					t.Fatalf("the refusal does not name both clusters: %v", err)
+					t.Fatalf("the rejection does not name both clusters: %v", err)
 				}
 				if b.Registry().Get("id-a").Address != "" {
-					t.Fatal("the address of a stranger was learned")
+					t.Fatal("the address of a rejected peer was recorded")
 				}
 			})
 		})
@@ -174,7 +174,7 @@ func TestDial_AddressReusedByOtherNode_IsRejected(t *testing.T) {
 				t.Fatalf("%v", err)
 			}
 			if failed != "id-b: "+err.Error() {
-				t.Fatalf("owner was told %q", failed)
+				t.Fatalf("unexpected failure reported to the owner: %q", failed)
 			}
 		}
 		if _, _, err := a.Dial(timeoutContext(t, time.Second), KindRaft, "id-c"); err == nil ||
@@ -298,13 +298,13 @@ func TestMux_IdleCallers_DoNotExhaustConnections(t *testing.T) {
 		}
 		synctest.Wait()
 		if probe() == nil {
-			t.Fatal("a third hello was begun: the cap on hellos does not hold")
+			t.Fatal("a third hello was started, exceeding the limit")
 		}
 		time.Sleep(HelloTimeout)
 		synctest.Wait()
 		for i := range 4 {
 			if err := probe(); err != nil {
-				t.Fatalf("connection %d after the strangers' deadline: %v", i, err)
+				t.Fatalf("connection %d after the unknown peers' deadline: %v", i, err)
 			}
 		}
 		if probe() == nil {

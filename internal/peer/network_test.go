@@ -61,7 +61,7 @@ func TestResolve_FirstDNSServerDown_LaterDialsSucceed(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		r.delay, r.addr = 0, netip.MustParseAddr("10.0.0.2")
 		if got, _ := find(); got != "10.0.0.2:5626" {
-			t.Errorf("once DNS answers: %s", got)
+			t.Errorf("after DNS responds: got %s, want 10.0.0.2:5626", got)
 		}
 		r.delay = time.Hour
 		for range 30 {

@@ -30,7 +30,7 @@ func TestDialViaRelay_Partition_ConnectsBothEnds(t *testing.T) {
 	withRelay(t, func(t *testing.T, n *simnet.Net, a, b, r *Mux, seen *Hello) {
 		c, h, err := a.DialViaRelay(timeoutContext(t, time.Second), KindForward, "id-b", "id-r")
 		if err != nil || h.NodeID != "id-b" {
-			t.Fatalf("answered by %+v: %v", h, err)
+			t.Fatalf("got hello %+v, error %v; want node b", h, err)
 		}
 		c.Write([]byte("ping"))
 		buf := make([]byte, 4)

@@ -31,7 +31,7 @@ func mustEcho(t *testing.T, dial func(context.Context, Kind, string) (net.Conn, 
 	t.Helper()
 	c, h, err := dial(timeoutContext(t, DefaultConnectTimeout), KindForward, "id-b")
 	if err != nil || h.NodeID != "id-b" {
-		t.Fatalf("answered by %+v: %v", h, err)
+		t.Fatalf("got hello %+v, error %v; want node b", h, err)
 	}
 	defer c.Close()
 	c.Write([]byte("ping"))

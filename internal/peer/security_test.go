@@ -30,7 +30,7 @@ func TestPlain_TLSCaller_IsRejectedInPlaintext(t *testing.T) {
 		err = tls.Client(c, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(timeoutContext(t, time.Second))
 		e, ok := errors.AsType[tls.RecordHeaderError](err)
 		if !ok || !IsPlaintext(e.RecordHeader[:]) {
-			t.Fatalf("not answered in plaintext: %v", err)
+			t.Fatalf("got %v, want a plaintext response", err)
 		}
 		c.Close()
 		b.Close()

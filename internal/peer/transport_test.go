@@ -336,7 +336,7 @@ func TestInstallSnapshot_HeartbeatsFail_TransferContinues(t *testing.T) {
 		for range 20 {
 			var resp raft.AppendEntriesResponse
 			if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 1), &resp); err == nil {
-				t.Fatal("answered by nobody")
+				t.Fatal("AppendEntries succeeded, want an error")
 			}
 			io.CopyN(io.Discard, rpc.Reader, size/40)
 		}
@@ -474,7 +474,7 @@ func TestTransport_OverTCP_SurvivesPeerRestart(t *testing.T) {
 		}
 		b.close()
 		if err := a.trans.RequestVote("b", "b", &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{}); err == nil {
-			t.Fatal("answered after its end")
+			t.Fatal("RequestVote succeeded after shutdown")
 		}
 	}
 }

@@ -93,14 +93,14 @@ func TestWatch_ContentReplaced_ReloadsOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withWatchedFile(t, func(w *watchedFile) {
 				if n := w.reloadsDuring(3); n != 0 {
-					t.Fatalf("told %d times of no change", n)
+					t.Fatalf("got %d reloads without a change, want 0", n)
 				}
 				replace(t, w.file)
 				if n := w.reloadsDuring(2); n != 1 {
-					t.Fatalf("told %d times within two looks", n)
+					t.Fatalf("got %d reloads within two polls, want 1", n)
 				}
 				if n := w.reloadsDuring(10); n != 0 {
-					t.Fatalf("told %d times more of the same change", n)
+					t.Fatalf("got %d more reloads for the same change, want 0", n)
 				}
 			})
 		})
@@ -112,7 +112,7 @@ func TestWatch_FileTouched_DoesNotReload(t *testing.T) {
 		w.write("one")
 		must(t, os.Chtimes(w.file, time.Now(), time.Now()))
 		if n := w.reloadsDuring(5); n != 0 {
-			t.Fatalf("told %d times", n)
+			t.Fatalf("got %d reloads, want 0", n)
 		}
 	})
 }
@@ -122,11 +122,11 @@ func TestWatch_PartialWrite_WaitsUntilStable(t *testing.T) {
 		for _, part := range []string{"", "t", "tw", "two"} {
 			w.write(part)
 			if n := w.reloadsDuring(1); n != 0 {
-				t.Fatalf("told at %q, which lasted for one look", part)
+				t.Fatalf("reloaded at %q, which lasted for only one poll", part)
 			}
 		}
 		if n := w.reloadsDuring(1); n != 1 {
-			t.Fatalf("told %d times when it had settled", n)
+			t.Fatalf("got %d reloads after the file settled, want 1", n)
 		}
 	})
 }
@@ -137,15 +137,15 @@ func TestWatch_FileBrieflyMissing_DoesNotReload(t *testing.T) {
 		w.reloadsDuring(1)
 		must(t, os.Rename(w.file+".away", w.file))
 		if w.reloadsDuring(5); w.calls.Load() != 0 {
-			t.Fatalf("told %d times", w.calls.Load())
+			t.Fatalf("got %d reloads, want 0", w.calls.Load())
 		}
 		must(t, os.Rename(w.file, w.file+".away"))
 		if n := w.reloadsDuring(5); n != 1 {
-			t.Fatalf("told %d times of a file that stays away", n)
+			t.Fatalf("got %d reloads for a file that stays missing, want 1", n)
 		}
 		must(t, os.Rename(w.file+".away", w.file))
 		if n := w.reloadsDuring(5); n != 1 {
-			t.Fatalf("told %d times of its return", n)
+			t.Fatalf("got %d reloads after the file reappeared, want 1", n)
 		}
 	})
 }
@@ -154,7 +154,7 @@ func TestWatch_ChangeRightAfterStart_Reloads(t *testing.T) {
 	withWatchedFile(t, func(w *watchedFile) {
 		w.write("two") // only the initial read in Watch has happened
 		if n := w.reloadsDuring(2); n != 1 {
-			t.Fatalf("told %d times", n)
+			t.Fatalf("got %d reloads, want 1", n)
 		}
 	})
 }
@@ -164,7 +164,7 @@ func TestWatch_ContextCanceled_StopsReloading(t *testing.T) {
 	must(t, os.WriteFile(file, []byte("one"), 0o600))
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		done := startWatch(ctx, t, tick, file, func() { t.Error("told") })
+		done := startWatch(ctx, t, tick, file, func() { t.Error("unexpected reload") })
 		must(t, os.WriteFile(file, []byte("two"), 0o600))
 		time.Sleep(tick + 1)
 		cancel()

@@ -13,7 +13,7 @@ import (
 func TestFiles_Format_IsUnchanged(t *testing.T) {
 	golden.Messages(t, envelope{}, Membership{}, peer.PersistedPeer{}, raftState{}, snapshotMeta{})
 	if owner := (&Dir{nodeID: "n_a"}).logOwner(); owner != 0x2191c31925bdc171 {
-		t.Errorf("the log of n_a has the owner %#x: other releases would refuse it", owner)
+		t.Errorf("the log of n_a has owner %#x, which other releases would reject", owner)
 	}
 }
 

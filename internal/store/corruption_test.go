@@ -148,7 +148,7 @@ func TestOpen_AnyFileCorrupted_IsRejectedOrHarmless(t *testing.T) {
 			case err != nil && (!mentionsFile(err, name) || !hasRemedy(err)):
 				t.Errorf("%s, %s: neither file nor way out is named: %v", name, what, err)
 			case err == nil && got != want:
-				t.Errorf("%s, %s: a wrong answer:\n%.300s\nwant\n%.300s", name, what, got, want)
+				t.Errorf("%s, %s: got\n%.300s\nwant\n%.300s", name, what, got, want)
 			case err == nil && !slices.Contains(harmless, name) && !strings.HasPrefix(what, "bit"):
 				// A flipped bit may hit white space or an unused page. All other corruption must be detected.
 				t.Errorf("%s, %s: went unnoticed", name, what)

@@ -71,7 +71,7 @@ func TestFailStop_DiskHangs_StopsStore(t *testing.T) {
 				t.Fatalf("%s: %v", what, rec.snapshotErrs())
 			}
 			if _, err := l.LastIndex(); !errors.As(err, &stall) {
-				t.Errorf("%s: the store went on: %v", what, err)
+				t.Errorf("%s: got %v, want a stall error", what, err)
 			}
 			close(h.unblock) // too late
 			<-done
@@ -110,6 +110,6 @@ func TestWaitForStall_ProcessSuspended_IsNotAStall(t *testing.T) {
 	}
 	close(done)
 	if <-result {
-		t.Error("the disk was given up after the write had ended")
+		t.Error("the disk was declared stalled after the write had completed")
 	}
 }

@@ -86,7 +86,7 @@ func TestGetLog_EntryCorruptOnDisk_IsFatal(t *testing.T) {
 		t.Fatalf("fatal: %v", rec.errs)
 	}
 	if err := log.StoreLog(testEntry(101)); !errors.Is(err, corrupt) || len(rec.errs) != 1 {
-		t.Fatalf("the store went on after a fatal error: %v", err)
+		t.Fatalf("the store continued after a fatal error: %v", err)
 	}
 }
 
@@ -139,10 +139,10 @@ func TestDeleteRange_LaggingMember_RetainsNeededEntries(t *testing.T) {
 		min, max, first uint64
 	}{
 		{"none does", math.MaxUint64, 100, 1, 7, 7},
-		{"it lacks some", 4, 100, 1, 7, 4},
-		{"it lacks few", 8, 100, 1, 7, 7},
-		{"it lacks all", 1, 100, 1, 7, 1},
-		{"it lacks too much", 4, maxRetainedLogBytes + 1, 1, 7, 7},
+		{"some entries missing", 4, 100, 1, 7, 4},
+		{"few entries missing", 8, 100, 1, 7, 7},
+		{"all entries missing", 1, 100, 1, 7, 1},
+		{"too many bytes missing", 4, maxRetainedLogBytes + 1, 1, 7, 7},
 		{"a snapshot replaces the log", 4, 100, 1, 10, 0},
 	} {
 		f := &faultyLog{InmemStore: raft.NewInmemStore(), size: c.size}
@@ -152,7 +152,7 @@ func TestDeleteRange_LaggingMember_RetainsNeededEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		if first, _ := l.FirstIndex(); first != c.first {
-			t.Errorf("%s: the log begins with %d, want %d", c.what, first, c.first)
+			t.Errorf("%s: got first index %d, want %d", c.what, first, c.first)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func TestRaftStores_AfterFailure_ExitGoroutineInsteadOfPanic(t *testing.T) {
 		<-done
 		if quiet := returned != nil && returned.Error() == "never returned"; quiet != u.ends || !deferred ||
 			returned == nil || len(rec.errs) != 1 {
-			t.Errorf("%s: returned %v, ended quietly: %v; fatal %v", what, returned, quiet, rec.errs)
+			t.Errorf("%s: returned %v, exited quietly: %v; fatal errors %v", what, returned, quiet, rec.errs)
 		}
 	}
 }

@@ -154,6 +154,6 @@ func TestSnapshots_OlderFinishesAfterInstall_RaftKeepsNewer(t *testing.T) {
 		t.Error("the older snapshot counts")
 	}
 	if last := r.Stats()["last_snapshot_index"]; last != "50" || len(rec.snapshotErrs()) != 0 {
-		t.Errorf("the last snapshot ends at %s, fatal %v", last, rec.snapshotErrs())
+		t.Errorf("got last snapshot index %s, fatal errors %v; want 50 and none", last, rec.snapshotErrs())
 	}
 }

@@ -89,7 +89,7 @@ func checkRecovered(t *testing.T, d *Dir, id string) {
 	logs, stable, _ := d.rawStores()
 	last, err := logs.LastIndex()
 	if err != nil || last != 132 {
-		t.Errorf("the log ends at %d: %v", last, err)
+		t.Errorf("LastIndex = %d, %v; want 132", last, err)
 	}
 	term, err := stable.GetUint64([]byte(keyCurrentTerm))
 	if err != nil || term != 3 {
@@ -149,7 +149,7 @@ func TestRecover_SnapshotAheadOfLog_AppendsAfterSnapshot(t *testing.T) {
 		mustClose(t, d)
 		d, _ = mustOpen(t, path)
 		if at, err := d.log.LastIndex(); err != nil || at != 52 {
-			t.Fatalf("the log ends at %d: %v", at, err)
+			t.Fatalf("LastIndex = %d, %v; want 52", at, err)
 		}
 	}
 }

@@ -101,7 +101,7 @@ func TestSnapshots_ConcurrentSinks_NewestWins(t *testing.T) {
 		t.Fatalf("%v %v", names, err)
 	}
 	if newest, err := d.snapshots().newest(); err != nil || newest.Index != 20 {
-		t.Errorf("the newest ends at %d: %v", newest.Index, err)
+		t.Errorf("got newest snapshot index %d, error %v; want 20", newest.Index, err)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestSnapshots_WriteFails_IsFatal(t *testing.T) {
 			t.Errorf("%s: %v; fatal %v", what, err, rec.errs)
 		}
 		if _, err := d.log.LastIndex(); !errors.As(err, &disk) {
-			t.Errorf("%s: the log went on: %v", what, err)
+			t.Errorf("%s: got %v, want a disk error", what, err)
 		}
 	}
 }

@@ -196,7 +196,7 @@ func TestFindState_BitFlipped_NeverReturnsWrongTerm(t *testing.T) {
 		content[bit/8] ^= 1 << (bit % 8)
 	}
 	if refusals < 1000 {
-		t.Errorf("%d files were refused", refusals)
+		t.Errorf("%d files were rejected, want at least 1000", refusals)
 	}
 }
 

@@ -22,7 +22,7 @@ func TestSnapshots_NewestReplacesLog_EmptiesLog(t *testing.T) {
 				t.Fatal(err)
 			}
 			if first, err := d.log.FirstIndex(); err != nil || first != test.first {
-				t.Errorf("the log begins at %d, want %d (%v)", first, test.first, err)
+				t.Errorf("FirstIndex = %d, want %d (%v)", first, test.first, err)
 			}
 		})
 	}
@@ -37,7 +37,7 @@ func TestSnapshots_NewestConflictsWithLog_EmptiesLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	if last, err := d.log.LastIndex(); err != nil || last != 0 {
-		t.Errorf("the log ends at %d, %v", last, err)
+		t.Errorf("LastIndex = %d, %v; want 0", last, err)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestOpenOffline_SnapshotReplacesLog_LogIsEmpty(t *testing.T) {
 		t.Errorf("the last entry has term %d and index %d, %v", term, index, err)
 	}
 	if last, err := d.log.LastIndex(); err != nil || last != 0 {
-		t.Errorf("the log ends at %d, %v", last, err)
+		t.Errorf("LastIndex = %d, %v; want 0", last, err)
 	}
 }
 

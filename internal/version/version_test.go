@@ -26,7 +26,7 @@ func TestPrint_ReportsBuildInfo(t *testing.T) {
 	}
 	for _, want := range []string{"sidelock devel\n", "commit   unknown", "raft     unknown"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("%q lacks %q", out.String(), want)
+			t.Errorf("%q does not contain %q", out.String(), want)
 		}
 	}
 }

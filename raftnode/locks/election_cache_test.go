@@ -66,7 +66,7 @@ func TestElectionCache_OlderSnapshot_KeepsNewerLeaderships(t *testing.T) {
 	l.OnRestore(g.state, now)
 	for election, want := range map[string]bool{"e": true, "f": false, "g": true} {
 		if _, leads := l.lookup(election, now); leads != want {
-			t.Errorf("after the state came, somebody leads %s: %v", election, leads)
+			t.Errorf("after the state arrived, election %s has a leader: %v, want the opposite", election, leads)
 		}
 	}
 }

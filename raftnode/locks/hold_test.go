@@ -194,7 +194,7 @@ func TestHold_LeaseWaitsAgainElsewhere_IsLost(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if state := h.State(); state.ClaimState == lease.Holding {
-			t.Errorf("y holds the lock, and the hold of x says held for another %v", state.ValidFor)
+			t.Errorf("y holds the lock, but x's hold is reported valid for another %v", state.ValidFor)
 		}
 	})
 }
@@ -245,7 +245,7 @@ func TestHold_ClaimOfLaterRequest_IsNotAdopted(t *testing.T) {
 			t.Fatalf("%+v", res)
 		}
 		if state := h.State(); state.ClaimState == lease.Holding {
-			t.Errorf("z holds the lock, and the hold of x says held for another %v (before: %+v)", state.ValidFor, before)
+			t.Errorf("z holds the lock, but x's hold is reported valid for another %v (before: %+v)", state.ValidFor, before)
 		}
 	})
 }

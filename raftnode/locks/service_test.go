@@ -24,7 +24,7 @@ func TestDo_SessionUnknown_OpensAnother(t *testing.T) {
 			t.Errorf("%+v %v", out, err)
 		}
 		if s.session.id == before || s.session.id == 1<<40 {
-			t.Errorf("it goes on in session %d", s.session.id)
+			t.Errorf("got session %d, want a new one", s.session.id)
 		}
 	})
 }

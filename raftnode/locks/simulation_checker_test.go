@@ -39,7 +39,7 @@ func (s *simulation) recordHeld(c *lease.Command, token lease.Token, valid time.
 	for _, name := range c.Names() {
 		info := s.state.Query(lease.Query{Kind: lease.QueryResource, Space: c.Space, Name: name}).Info
 		if !slices.ContainsFunc(info.Holders, func(h lease.Holder) bool { return h.Token == token }) {
-			s.fail("%.12s was told that it holds %s by token %d, and the group says %+v", c.Lease, name, token, info.Holders)
+			s.fail("%.12s was notified that it holds %s with token %d, but the cluster reports %+v", c.Lease, name, token, info.Holders)
 		}
 		b, until := s.observed[resourceKey{c.Space, name}], time.Now().Add(valid)
 		if b.token == token && b.until.After(until) {
@@ -107,11 +107,11 @@ func (s *simulation) checkApplied(c *lease.Command, r *lease.Result, events []le
 		}
 		k := resourceKey{e.Space, e.Name}
 		if b := s.observed[k]; time.Now().Before(b.until) {
-			s.fail("%.12s gets %s, and %.12s was told that it holds it for another %v", e.Lease, e.Name, b.lease,
+			s.fail("%.12s was granted %s while %.12s was still promised it for another %v", e.Lease, e.Name, b.lease,
 				time.Until(b.until))
 		}
 		if s.dequeued[dequeuedClaim{k, e.Lease}] && !s.crashes() { // a crashed sidecar does not withdraw its commands
-			s.fail("%.12s gets %s after it was told that it has left the queue", e.Lease, e.Name)
+			s.fail("%.12s was granted %s after being notified that it had left the queue", e.Lease, e.Name)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (s *simulation) checkFinalState() {
 	}
 	for attempt, err := range s.rejected {
 		if s.accepted[attempt] {
-			s.fail("attempt %d was applied, and its client was told: %v", attempt, err)
+			s.fail("attempt %d was applied, but its client got: %v", attempt, err)
 		}
 	}
 }

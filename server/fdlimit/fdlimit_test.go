@@ -11,7 +11,7 @@ func TestAllocate_AnyLimit_KeepsReserve(t *testing.T) {
 	for limit := 16; limit < 2*RecommendedLimit; limit++ {
 		s := Allocate(limit)
 		if s.Clients < 1 || s.Ops < 1 || s.Peers < 1 {
-			t.Fatalf("limit %d: somebody gets nothing: %+v", limit, s)
+			t.Fatalf("Allocate(%d) = %+v, want at least 1 each for clients, ops and peers", limit, s)
 		}
 		if left := limit - s.Clients - s.Ops - s.Peers; left < min(Reserved, limit/2) {
 			t.Fatalf("limit %d: %d files are left for the sidecar: %+v", limit, left, s)

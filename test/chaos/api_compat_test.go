@@ -22,7 +22,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-var update = flag.Bool("update", false, "write testdata/conversations/unreleased.txt anew")
+var update = flag.Bool("update", false, "regenerate testdata/conversations/unreleased.txt")
 
 // recordingsDir holds one recording per release. unreleasedRecording is the one for the next release.
 const (

@@ -71,7 +71,7 @@ func (a *application) await(event string) chaos.Frame {
 		select {
 		case f, ok := <-a.lines:
 			if !ok {
-				a.t.Fatalf("the application ended before it printed %s", event)
+				a.t.Fatalf("the application exited before it printed %s", event)
 			}
 			if f.Event == event {
 				return f
@@ -159,7 +159,7 @@ func TestHold_HolderKilled_GrantsNextWaiterImmediately(t *testing.T) {
 		}
 	}
 	if ends["curl"] != 3 || ends["script"] != 3 || ends["next"] != 6 || len(past.Notable) != 12 {
-		t.Errorf("what the history tells of the ends: %v, want each as disconnected: %+v", ends, past.Notable)
+		t.Errorf("release counts in history = %v, want each recorded as disconnected: %+v", ends, past.Notable)
 	}
 }
 
@@ -202,7 +202,7 @@ func TestHold_ApplicationPaused_KeepsLock(t *testing.T) {
 	for end := time.Now().Add(5 * ttl); time.Now().Before(end); {
 		f, err := waiting.Next(time.Until(end))
 		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrQuiet {
-			t.Fatalf("a stopped holder lost its place: %s %v", f, err)
+			t.Fatalf("a stopped holder lost its claim: %s %v", f, err)
 		}
 	}
 	wantHolder(t, other, "job", "curl", held.Token)

@@ -73,7 +73,7 @@ func TestHold_ClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").Begun(t)
 	next := waiting.Await(httpapi.DeadPeerTimeout+ttl+30*time.Second, "held")
 	if early := keepalive.Deadline().Sub(next.At); early > 0 {
-		t.Errorf("granted to another %s before the last deadline that the vanished client heard of", early)
+		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
 	// The bound covers the wait for the next frame, the detection of its loss, and a full TTL from the last renewal.
 	if took, most := next.At.Sub(vanished), ttl/3+httpapi.DeadPeerTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {

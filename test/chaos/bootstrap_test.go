@@ -71,6 +71,6 @@ func TestBadInput_RealProcess_ReturnsExpectedErrors(t *testing.T) {
 	}
 	ticks := uint64(time.Since(began)/(100*time.Millisecond)) + 10
 	if entries := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.Applied - before; entries > accepted+ticks {
-		t.Errorf("%d log entries for %d accepted requests: a refused one must cost none", entries, accepted)
+		t.Errorf("%d log entries for %d accepted requests: rejected requests must not add entries", entries, accepted)
 	}
 }

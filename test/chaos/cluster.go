@@ -107,7 +107,7 @@ func (n *Node) AwaitReady() {
 	n.t.Helper()
 	Until(n.t, bootstrapTimeout, n.Name+" to be ready", func() error {
 		if !n.Running() {
-			n.t.Fatalf("%s has ended: %v", n.Name, n.lastProcess().err)
+			n.t.Fatalf("%s has exited: %v", n.Name, n.lastProcess().err)
 		}
 		return n.probe("/readyz").statusError()
 	})
@@ -131,7 +131,7 @@ func (g *Group) Leader() *Node {
 			}
 		}
 		if leader == nil {
-			return fmt.Errorf("no running node says that it leads")
+			return fmt.Errorf("no running node reports being the leader")
 		}
 		return nil
 	})

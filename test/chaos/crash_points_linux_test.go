@@ -168,7 +168,7 @@ func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 		switch {
 		case errors.As(err, &unfinished) && kills > 0:
 		case err != nil:
-			t.Errorf("what is left is refused without a way on: %v", err)
+			t.Errorf("data directory cannot be opened or recovered after the crash: %v", err)
 			return
 		default:
 			left := readDiskState(t, dir)
@@ -179,7 +179,7 @@ func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 		}
 		printed, code := chaos.Program(t, args(dir)...)
 		if code != 0 && !strings.Contains(printed, "does not need recovery") {
-			t.Errorf("taken up, it ends with %d:\n%s", code, printed)
+			t.Errorf("resumed recovery exited with code %d:\n%s", code, printed)
 		}
 		wantRecovered(t, before, readDiskState(t, dir), token)
 		if kills%15 == 1 {

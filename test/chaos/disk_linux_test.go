@@ -36,7 +36,7 @@ func keepWriting(n *chaos.Node) (stop func()) {
 func wantFailStop(t *testing.T, n *chaos.Node, within time.Duration, words ...string) {
 	t.Helper()
 	if code := n.WaitFor(within); code != 1 {
-		t.Errorf("%s ended with exit code %d", n.Name, code)
+		t.Errorf("%s exited with code %d, want 1", n.Name, code)
 	}
 	log := n.Log()
 	for _, w := range append(words, "shutting down after fatal error", n.Dir) {
@@ -46,7 +46,7 @@ func wantFailStop(t *testing.T, n *chaos.Node, within time.Duration, words ...st
 	}
 	for _, w := range []string{"panic", "goroutine "} {
 		if strings.Contains(log, w) {
-			t.Errorf("%s ended with a %s", n.Name, w)
+			t.Errorf("%s exited with a %s", n.Name, w)
 		}
 	}
 }

@@ -75,6 +75,6 @@ func TestDrain_BeforeBootstrap_ExitsImmediately(t *testing.T) {
 	}
 	if log := n.Log(); strings.Contains(log, "waiting for clients") || strings.Contains(log, "clients still hold") ||
 		strings.Contains(log, "failed to leave") {
-		t.Error("it waits for clients of a group that there is not, or leaves it")
+		t.Error("node without a cluster waited for clients or tried to leave")
 	}
 }

@@ -93,7 +93,7 @@ func (e *elector) queryLeader() string {
 	name, ok := strings.CutPrefix(string(body), `{"name":"`)
 	name, ok2 := strings.CutSuffix(name, `"}`)
 	if response.StatusCode != 200 || !ok || !ok2 {
-		e.t.Errorf("%s answers %d, %q", e.id, response.StatusCode, body)
+		e.t.Errorf("%s responded with %d, %q", e.id, response.StatusCode, body)
 	}
 	return name
 }
@@ -137,7 +137,7 @@ func (a *observationLog) check(t *testing.T) {
 	for _, observed := range a.entries {
 		for name, before := range last {
 			if name != observed.name && observed.at.Sub(before.at) < electorPollInterval {
-				t.Fatalf("%s was told that %s leads, %s after %s was told that %s does",
+				t.Fatalf("%s observed leader %s only %s after %s observed leader %s",
 					observed.observer, observed.name, observed.at.Sub(before.at), before.observer, name)
 			}
 		}
@@ -194,7 +194,7 @@ func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 		{"elector killed", (*elector).kill, (*elector).start},
 		{"sidecar killed", func(e *elector) { e.node.Kill() }, func(e *elector) { e.node.Start() }},
 		{"elector paused", func(e *elector) { e.signal(syscall.SIGSTOP) }, func(e *elector) { e.signal(syscall.SIGCONT) }},
-		{"lead ended by force", (*elector).forceRelease, func(*elector) {}},
+		{"forced release", (*elector).forceRelease, func(*elector) {}},
 		{"elector terminated", func(e *elector) { e.signal(syscall.SIGTERM) }, func(e *elector) { _ = e.cmd.Wait(); e.start() }},
 	} {
 		old := leader(nil)
@@ -242,7 +242,7 @@ func TestElector_NoQuorum_ReportsNoLeader(t *testing.T) {
 		chaos.Until(t, electorFailoverTimeout, what, func() error {
 			for _, e := range candidates {
 				if name := e.queryLeader(); !says(name) {
-					return fmt.Errorf("%s says %q", e.id, name)
+					return fmt.Errorf("%s reports leader %q", e.id, name)
 				}
 			}
 			return nil

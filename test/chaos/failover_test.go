@@ -56,7 +56,7 @@ func TestFailover_LeaderKilled_AcquiresAreIdempotent(t *testing.T) {
 		case a.Status == 503:
 			counts["refused"]++
 			if s := third.Get(name).Want(t, 200); s.Body.State != "free" {
-				t.Errorf("refused, so nothing happened; but %s", s)
+				t.Errorf("lock after a rejected request = %s, want free", s)
 			}
 			a = acquireOnce(third, i).Want(t, 201)
 		default:

@@ -225,7 +225,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 		clients = append(clients, w)
 		wg.Go(func() { waiterBehaviors[i%len(waiterBehaviors)](w, ctx) })
 	}
-	chaos.Until(t, 20*time.Second, "all to stand in line", func() error {
+	chaos.Until(t, 20*time.Second, "all clients to be queued", func() error {
 		if a := g.Nodes[0].Get(fifoLockPath); len(a.Body.Queue) < waiters*8/10 { // some waiters time out
 			return fmt.Errorf("%d wait", len(a.Body.Queue))
 		}
@@ -236,7 +236,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	forceFailovers(ctx, g)
 	wg.Wait()
 	if ctx.Err() != nil {
-		t.Error("those in line were not served in time")
+		t.Error("waiters were not served in time")
 	}
 	chaos.Until(t, 15*time.Second, "the last one to expire", func() error {
 		if a := g.Nodes[0].Get(fifoLockPath); a.Body.State != "free" {
@@ -253,10 +253,10 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	l := replayQueueEvents(t, slices.DeleteFunc(c.sorted, func(e chaos.Frame) bool { return e.Name != "line" }))
 	l.checkWaiters(clients)
 	t.Logf(
-		"%d were granted, %d left; %d lost their place or their grant with a sidecar, %d let go in vain; %d leader changes; seed %d",
+		"%d were granted, %d left; %d lost their queue position or grant with a sidecar, %d disconnects were missed; %d leader changes; seed %d",
 		len(l.granted), len(l.left), l.lost, l.overdue, changes, seed)
 	if l.overdue > 3 { // a sidecar rarely dies just as a client disconnects
-		t.Errorf("%d let go, and yet their grants ended otherwise", l.overdue)
+		t.Errorf("%d disconnects did not release the grant, want at most 3", l.overdue)
 	}
 	if changes < 2 || len(l.granted) < waiters*6/10 {
 		t.Error("the test has seen too little")
@@ -313,7 +313,7 @@ func replayQueueEvents(t *testing.T, events []chaos.Frame) *queueHistory {
 		case "left":
 			at := slices.Index(queue, e.Owner)
 			if at < 0 {
-				t.Fatalf("left without standing in line: %s", e)
+				t.Fatalf("left the queue without being queued: %s", e)
 			}
 			queue = slices.Delete(queue, at, at+1)
 			l.left[e.Owner] = e
@@ -322,7 +322,7 @@ func replayQueueEvents(t *testing.T, events []chaos.Frame) *queueHistory {
 				t.Errorf("granted while %s held: %s", holder, e)
 			}
 			if len(queue) > 0 && queue[0] != e.Owner {
-				t.Errorf("%s was first in line: %s", queue[0], e)
+				t.Errorf("%s was first in the queue: %s", queue[0], e)
 			}
 			if at := slices.Index(queue, e.Owner); at >= 0 {
 				queue = slices.Delete(queue, at, at+1)
@@ -339,7 +339,7 @@ func replayQueueEvents(t *testing.T, events []chaos.Frame) *queueHistory {
 		entry, _, _ := strings.Cut(e.ID, ".")
 		if next := i + 1; next == len(events) || !strings.HasPrefix(events[next].ID, entry+".") {
 			if holder == "" && len(queue) > 0 {
-				t.Errorf("nobody was granted after %s, with %v in line", e, queue)
+				t.Errorf("no grant after %s, with %v queued", e, queue)
 			}
 		}
 	}
@@ -360,15 +360,15 @@ func (l *queueHistory) checkWaiters(clients []*fifoWaiter) {
 		case was == left:
 			l.t.Errorf("%s was granted: %v, left: %v", w.owner, was, left)
 		case w.token != 0 && w.token != granted.Token:
-			l.t.Errorf("%s was told token %d: %s", w.owner, w.token, granted)
+			l.t.Errorf("%s received token %d: %s", w.owner, w.token, granted)
 		case w.token != 0:
 			if late := w.notifiedAt.Sub(granted.At); late > maxExpiryDelay {
-				l.t.Errorf("%s heard of its grant %s later", w.owner, late)
+				l.t.Errorf("%s was notified of its grant %s later", w.owner, late)
 			}
 		case was && w.abandoned && end.Event == "released":
-			l.t.Errorf("%s hung up, and yet its grant ended as %s", w.owner, end)
+			l.t.Errorf("%s disconnected, but its grant's final event is %s", w.owner, end)
 		case was && !w.abandoned && end.Event != "expired":
-			l.t.Errorf("%s was never told of its grant, which ended as %s", w.owner, end)
+			l.t.Errorf("%s was never notified of its grant; final event = %s, want expired", w.owner, end)
 		case !w.abandoned:
 			l.lost++
 		}

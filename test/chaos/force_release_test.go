@@ -58,7 +58,7 @@ func TestForceRelease_RequiresAdminAndCurrentToken(t *testing.T) {
 		}
 		other.Put(path, "lease", held.Lease).Want(t, 200)
 		if past := other.Get(path+"/history").Want(t, 200).Body; len(past.Notable) > 0 {
-			t.Errorf("refused, and yet: %+v", past.Notable)
+			t.Errorf("rejected request was recorded in the history: %+v", past.Notable)
 		}
 		forceRelease(other, path, held.Token, "immediate", "true").Want(t, 200)
 		n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
@@ -92,7 +92,7 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 		}
 		lost, more := hold.AwaitAll(10*time.Second, "lost")
 		if lost.Reason != "forced" || lost.Why != forceReason {
-			t.Errorf("%s: told as %s", path, lost)
+			t.Errorf("%s: got %s, want a forced release with its reason", path, lost)
 		}
 		wantPrompt(t, g, highestTerm(g), forced.Sent, lost.At, "the word to a holder that was forced out")
 		_, err := hold.Ended(10 * time.Second)

@@ -80,7 +80,7 @@ func (h *clientHistory) fencedWrite(g *observedGrant) {
 	case g.token == last.token:
 		h.addViolation("accepted stale write: %s and %s both write %s with token %d", last.lease, g.lease, g.name, g.token)
 	case time.Now().Before(g.safeUntil):
-		h.addViolation("%s: token %d is refused before its safe deadline, %d has written", g.name, g.token, last.token)
+		h.addViolation("%s: token %d was rejected before its safe deadline, %d has written", g.name, g.token, last.token)
 	default:
 		h.fencedWrites++
 	}
@@ -126,7 +126,7 @@ func (h *clientHistory) checkGrants(grants []*observedGrant) {
 			h.addViolation("%s: token %d at index %d, then token %d at index %d", a.name, a.token, a.index, b.token, b.index)
 		}
 		if b.grantedAt.Before(a.earliestExpiry) && !a.released {
-			h.addViolation("%s: token %d ended %s before its TTL after its last renewal, and %d was granted", a.name, a.token,
+			h.addViolation("%s: token %d expired %s before its TTL after its last renewal, and %d was granted", a.name, a.token,
 				a.earliestExpiry.Sub(b.grantedAt), b.token)
 		}
 	}

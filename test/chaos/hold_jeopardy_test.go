@@ -63,7 +63,7 @@ func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from t
 		}
 	}
 	if yes == 0 || no == 0 {
-		t.Errorf("%s: the leader's health was told %d times and refused %d times: the test has seen too little", election,
+		t.Errorf("%s: the leader's health check passed %d times and failed %d times, want both at least once", election,
 			yes, no)
 	}
 }
@@ -91,7 +91,7 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 		standbyToo := third.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").Begun(t)
 		standbyToo.Await(10*time.Second, "standby")
 		cut.Put("/v1/elections/deputy", "lease", requests.Lease).Want(t, 200)
-		chaos.Until(t, 10*time.Second, "its health to be told", func() error {
+		chaos.Until(t, 10*time.Second, "its health check to pass", func() error {
 			if a := cut.Get("/health/leader/deputy"); a.Status != 200 {
 				return fmt.Errorf("%s", a)
 			}
@@ -133,7 +133,7 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 func wantJeopardyThenLost(t *testing.T, what string, frames []chaos.Frame, granted time.Time) {
 	t.Helper()
 	if !hasEvent(frames, "jeopardy") {
-		t.Errorf("%s: no jeopardy was told: %v", what, frames)
+		t.Errorf("%s: no jeopardy event: %v", what, frames)
 	}
 	for _, f := range frames {
 		if f.Event == "jeopardy" && f.Reason == "" {
@@ -143,12 +143,12 @@ func wantJeopardyThenLost(t *testing.T, what string, frames []chaos.Frame, grant
 	deadline := lastDeadline(frames)
 	wantAfterDeadline(t, what, deadline, granted)
 	if len(frames) == 0 || frames[len(frames)-1].Event != "lost" {
-		t.Errorf("%s: the end was not told: %v", what, frames)
+		t.Errorf("%s: last event is not lost: %v", what, frames)
 		return
 	}
 	const promptly = 500 * time.Millisecond
 	if lost := frames[len(frames)-1]; lost.At.Sub(deadline).Abs() > promptly {
-		t.Errorf("%s: that it is lost was told %s after the last deadline", what, lost.At.Sub(deadline))
+		t.Errorf("%s: lost event arrived %s after the last deadline", what, lost.At.Sub(deadline))
 	}
 }
 
@@ -188,10 +188,10 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 		for what, s := range map[string]*chaos.Stream{"lock": hold, "election": lead} {
 			first, err := s.Next(15 * time.Second)
 			if err != nil || first.Event != "lost" || first.Reason != "expired" {
-				t.Errorf("%s: the first thing told on waking: %s %v", what, first, err)
+				t.Errorf("%s: first event after resuming = %s, %v; want lost (expired)", what, first, err)
 			}
 			if rest, err := s.Ended(10 * time.Second); len(rest) > 0 {
-				t.Errorf("%s: told after that: %v %v", what, rest, err)
+				t.Errorf("%s: unexpected events after lost: %v %v", what, rest, err)
 			}
 		}
 		for _, a := range asked {

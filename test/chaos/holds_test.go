@@ -47,9 +47,9 @@ func wantAfterDeadline(t *testing.T, what string, deadline time.Time, granted ti
 	t.Helper()
 	switch late := granted.Sub(deadline); {
 	case late < 0:
-		t.Errorf("%s: granted to another %s before the last deadline that its holder was told", what, -late)
+		t.Errorf("%s: granted to another %s before the last deadline that its holder received", what, -late)
 	case late > maxExpiryDelay:
-		t.Errorf("%s: granted to another only %s after the last deadline that its holder was told", what, late)
+		t.Errorf("%s: granted to another only %s after the last deadline that its holder received", what, late)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		for name, p := range places {
 			frames, err := p.stream.Ended(5 * time.Second)
 			if err == nil || hasEvent(frames, "lost") {
-				t.Errorf("%s: the stream of a killed sidecar ended with %v after %v", name, err, frames)
+				t.Errorf("%s: the stream of a killed sidecar closed with %v after %v", name, err, frames)
 			}
 			p.before = append([]chaos.Frame{p.held}, frames...)
 		}
@@ -114,7 +114,7 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		goneOn, returned := resume("gone on"), resume("returned")
 		goneOn.Close()
 		next := places["away"].waiting.Await(ttl+2*maxExpiryDelay, "held")
-		wantAfterDeadline(t, "nobody resumed it", lastDeadline(places["away"].before), next.At)
+		wantAfterDeadline(t, "hold not resumed", lastDeadline(places["away"].before), next.At)
 		places["gone on"].waiting.Await(ttl+2*maxExpiryDelay, "held")
 
 		lost.Start()
@@ -185,13 +185,13 @@ func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 		frames, err := hold.Ended(15 * time.Second)
 		chaos.WantEOF(t, err)
 		if took := time.Since(asked); took < 2*time.Second {
-			t.Errorf("the stream of a holder ended %s after the sidecar was told to stop, before its drain timeout", took)
+			t.Errorf("the stream of a holder closed %s after shutdown was requested, before its drain timeout", took)
 		}
 		if hasEvent(frames, "lost") || hasEvent(frames, "jeopardy") {
 			t.Errorf("a stopping sidecar alarmed its holder: %v", frames)
 		}
 		if last := lastDeadline(append([]chaos.Frame{held}, frames...)); !last.After(time.Now()) {
-			t.Errorf("the last deadline told had passed %s ago when the stream ended", time.Since(last))
+			t.Errorf("the last reported deadline had passed %s ago when the stream closed", time.Since(last))
 		}
 		again := other.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).Begun(t)
 		if f := again.Await(10*time.Second, "held"); f.Token != held.Token {

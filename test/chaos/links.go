@@ -139,7 +139,7 @@ func (l *Links) identifyLink(c net.Conn, to string) (*gate, []byte, error) {
 	from := cmp.Or(hello.Via, hello.Name) // a relayed connection is dialed by Via
 	g := l.gates[link{from, to}]
 	if g == nil {
-		return nil, nil, fmt.Errorf("%q is no node of this group", from)
+		return nil, nil, fmt.Errorf("%q is not a node of this cluster", from)
 	}
 	return g, append(head, body...), nil
 }

@@ -18,7 +18,7 @@ func awaitResponse(t *testing.T, what string, c <-chan chaos.Answer, within time
 	case a := <-c:
 		return a
 	case <-time.After(within):
-		t.Fatalf("%s is not answered within %s", what, within)
+		t.Fatalf("%s got no response within %s", what, within)
 	}
 	return chaos.Answer{}
 }
@@ -56,7 +56,7 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 		waits := startStandbyWait(t, n, path, standby.Lease, name)
 		select {
 		case a := <-waits:
-			t.Fatalf("answered before anything changed: %s", a)
+			t.Fatalf("long poll returned before anything changed: %s", a)
 		case <-time.After(200 * time.Millisecond):
 		}
 		term, from := highestTerm(g), time.Now()
@@ -159,7 +159,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	g.Nodes[2].Delete(path, "lease", held.Lease).Want(t, 200)
 	for i, c := range polls {
 		a := awaitResponse(t, "a long poll", c, 10*time.Second).Want(t, 200)
-		wantPrompt(t, g, term, from, a.Got, "the answer to a long poll at "+g.Nodes[i].Name)
+		wantPrompt(t, g, term, from, a.Got, "the response to a long poll at "+g.Nodes[i].Name)
 		if a.Body.State != "free" || a.Body.Index <= now {
 			t.Errorf("%s", a)
 		}

@@ -19,7 +19,7 @@ import (
 var (
 	chaosDuration = flag.Duration("chaos", 20*time.Second, "how long the random run takes")
 	chaosSeed     = flag.Int64("chaos-seed", 0, "seed of the random run; 0 draws one")
-	long          = flag.Bool("long", false, "change larger groups, and more often")
+	long          = flag.Bool("long", false, "use larger clusters and more membership changes")
 )
 
 func TestMain(m *testing.M) {

@@ -101,7 +101,7 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 					t.Errorf("%s knows %d members", n.Name, len(members))
 				}
 			}
-			tr.finish(g, fmt.Sprintf("%d kinds of strangers", len(c.strangers)+3))
+			tr.finish(g, fmt.Sprintf("%d kinds of unauthorized nodes", len(c.strangers)+3))
 		})
 	}
 	t.Run("expired", func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 		n := g.Add("n1", f.certificate(ours, "late", "prod", testca.Until(time.Now().Add(-time.Minute)))...)
 		n.Start()
 		if code := n.Wait(); code != 1 {
-			t.Errorf("it ended with %d", code)
+			t.Errorf("exit code = %d, want 1", code)
 		}
 		wantInLog(t, n, "late.crt", "it expired at", "issue a new one")
 	})
@@ -123,7 +123,7 @@ func (s untrustedNode) wantRejected(t *testing.T, g *chaos.Group, ours []*chaos.
 		awaitLog(t, n, text)
 	}
 	for _, text := range s.memberLog {
-		chaos.Until(t, convergeTimeout, fmt.Sprintf("one of the group to say %q of %s", text, s.name), func() error {
+		chaos.Until(t, convergeTimeout, fmt.Sprintf("a cluster member to log %q about %s", text, s.name), func() error {
 			if !slices.ContainsFunc(ours, func(n *chaos.Node) bool { return strings.Contains(n.Log(), text) }) {
 				return fmt.Errorf("none has")
 			}
@@ -169,7 +169,7 @@ func abusePeerPorts(t *testing.T, nodes []*chaos.Node) {
 			t.Fatal(err)
 		}
 		if _, err := io.Copy(io.Discard, conn); os.IsTimeout(err) {
-			t.Errorf("a peer port still listens to a stranger after %s", convergeTimeout)
+			t.Errorf("a peer port has not closed an unauthenticated connection after %s", convergeTimeout)
 		}
 		conn.Close()
 	}

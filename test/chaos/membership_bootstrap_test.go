@@ -88,9 +88,9 @@ func (f bootstrapScenario) run(t *testing.T, seed uint64) {
 	awaitRoles(t, roleCounts{3, 2, f.nodes - 5}, g.Nodes...)
 	f.checkSingleCluster(t, g, seen, 0)
 	if len(seen) != 1 {
-		t.Errorf("there are %d groups: %v", len(seen), seen)
+		t.Errorf("got %d clusters, want 1: %v", len(seen), seen)
 	}
-	t.Logf("%d of %d fresh sidecars formed one group, complete %s after all lists were", f.size, f.nodes,
+	t.Logf("%d of %d fresh sidecars formed one cluster, complete %s after all lists were", f.size, f.nodes,
 		time.Since(begun).Round(100*time.Millisecond))
 	n := g.Nodes[rng.IntN(f.nodes)]
 	grant := n.Post("/v1/locks/job", "ttl", "1m", "owner", "me").Want(t, 201).Body
@@ -132,7 +132,7 @@ func (f bootstrapScenario) checkSingleCluster(t *testing.T, g *chaos.Group, seen
 			}
 		}
 		if len(seen) > 1 {
-			t.Fatalf("there are %d groups: %v", len(seen), seen)
+			t.Fatalf("got %d clusters, want 1: %v", len(seen), seen)
 		}
 		if !time.Now().Before(end) {
 			return

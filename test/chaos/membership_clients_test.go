@@ -102,7 +102,7 @@ func (s *steadyHolder) followStream(ctx context.Context) (done bool) {
 		case f.Event == "held":
 			s.recordToken(f.Token)
 		case f.Event == "lost", f.Event == "queued" && s.token != 0:
-			s.addViolation("its stream at %s was told %s", s.node.Name, f)
+			s.addViolation("its stream at %s received %s", s.node.Name, f)
 			return true
 		}
 	}

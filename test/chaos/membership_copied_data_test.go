@@ -16,7 +16,7 @@ import (
 // running or because its disk was rolled back. In the latter case it exits.
 func awaitDuplicateRejected(t *testing.T, duplicate *chaos.Node) {
 	t.Helper()
-	chaos.Until(t, convergeTimeout, "the twin to say that it is refused", func() error {
+	chaos.Until(t, convergeTimeout, "the duplicate to report that it was rejected", func() error {
 		if log := duplicate.Log(); !strings.Contains(log, "another running process uses the same data") &&
 			!strings.Contains(log, "was once ahead of its current state") {
 			return fmt.Errorf("it has not")
@@ -29,7 +29,7 @@ func awaitDuplicateRejected(t *testing.T, duplicate *chaos.Node) {
 func wantDataDirRejected(t *testing.T, n *chaos.Node, reason string) {
 	t.Helper()
 	if code := n.Wait(); code != 1 {
-		t.Errorf("%s ended with %d, want 1", n.Name, code)
+		t.Errorf("%s exited with code %d, want 1", n.Name, code)
 	}
 	if !strings.Contains(n.Log(), reason) {
 		t.Errorf("the log of %s does not say %q", n.Name, reason)
@@ -68,11 +68,11 @@ func TestMembership_DuplicateNode_IsRejected(t *testing.T) {
 				}
 			}
 			if !original.Running() {
-				t.Errorf("the original has ended")
+				t.Errorf("the original has exited")
 			}
 			if duplicate.Running() {
 				if a := duplicate.Get("/readyz"); a.Status == 200 {
-					t.Errorf("the twin is ready: %s", a)
+					t.Errorf("the duplicate is ready: %s", a)
 				}
 			}
 
@@ -83,7 +83,7 @@ func TestMembership_DuplicateNode_IsRejected(t *testing.T) {
 			original.Start()
 			original.AwaitReady()
 			awaitRoles(t, roleCounts{voters: 3}, all...)
-			tr.finish(g, "a twin of a sidecar")
+			tr.finish(g, "a duplicate of a sidecar")
 		})
 }
 

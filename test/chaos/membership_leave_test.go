@@ -87,7 +87,7 @@ func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 		wantCleanExit(t, n)
 	}
 	took := time.Since(begun)
-	t.Logf("five sidecars ended together within %s", took.Round(100*time.Millisecond))
+	t.Logf("five sidecars shut down together within %s", took.Round(100*time.Millisecond))
 	if took > leaveTimeout {
 		t.Errorf("want %s", leaveTimeout)
 	}
@@ -99,7 +99,7 @@ func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 	after := g.Nodes[4].Post("/v1/locks/job", "ttl", "1h").Want(t, 201).Body
 	wantIncreasing(t, before.Token, after.Token)
 	if now := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.ID; now == id {
-		t.Errorf("a group with new disks is still %s", id)
+		t.Errorf("a cluster with new disks still has ID %s", id)
 	}
 }
 

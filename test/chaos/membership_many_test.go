@@ -64,7 +64,7 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 	tr.awaitService(t, convergeTimeout)
 	for _, s := range atAgents {
 		if s.reconnects > 0 {
-			t.Errorf("%s was held at an agent that went on, and its stream ended", s.path)
+			t.Errorf("%s was held at an agent that kept running, but its stream closed", s.path)
 		}
 	}
 	tr.pool.set(founders...)

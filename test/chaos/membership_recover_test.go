@@ -18,7 +18,7 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 		func(t *testing.T, g *chaos.Group, survivor *chaos.Node) {
 			lost := g.Others(survivor)
 			kept := survivor.Post("/v1/locks/kept", "ttl", "5m").Want(t, 201).Body
-			chaos.Until(t, convergeTimeout, "the survivor to hear of the grant that it has passed on", func() error {
+			chaos.Until(t, convergeTimeout, "the survivor to apply the grant that it forwarded", func() error {
 				if a := survivor.Get("/v1/locks/kept", "consistency", "local"); len(a.Body.Holders) != 1 {
 					return fmt.Errorf("%s", a)
 				}
@@ -27,7 +27,7 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 			survivor.Kill()
 			greatest := kept.Token
 			for i := range 20 {
-				chaos.Until(t, convergeTimeout, "a grant that the survivor has not heard of", func() error {
+				chaos.Until(t, convergeTimeout, "a grant that the survivor has not received", func() error {
 					a := lost[0].Post(fmt.Sprint("/v1/locks/unheard-", i), "ttl", "5m")
 					if a.Status != 201 {
 						return fmt.Errorf("%s", a)
@@ -42,7 +42,7 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 
 			r := survivor.Run("recover", "--yes", "--data-dir", survivor.Dir)
 			if r.Code != 0 {
-				t.Fatalf("recover ended with %d:\n%s%s", r.Code, r.Stdout, r.Stderr)
+				t.Fatalf("recover exited with code %d:\n%s%s", r.Code, r.Stdout, r.Stderr)
 			}
 			survivor.Start()
 			survivor.AwaitReady()

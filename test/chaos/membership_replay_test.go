@@ -84,7 +84,7 @@ func (r *logReplay) longestLog(t *testing.T, members []*chaos.Node, upTo uint64)
 		}
 	}
 	if best == nil {
-		t.Fatal("the group has no member that runs")
+		t.Fatal("no cluster member is running")
 	}
 	return best
 }
@@ -177,7 +177,7 @@ func (r *logReplay) apply(t *testing.T, l *diskLog, upTo uint64) {
 		log := l.entries[next]
 		switch {
 		case log == nil:
-			t.Fatalf("no entry %d in a log that begins at %d, with a snapshot of %d", next, l.first, l.snapshot)
+			t.Fatalf("no entry %d in a log that starts at %d, with a snapshot of %d", next, l.first, l.snapshot)
 		case log.Type != raft.LogCommand:
 			continue
 		}
@@ -231,7 +231,7 @@ func (m *holderModel) applyEvent(index uint64, e *lease.Event) {
 		m.granted[e.Token] = *e
 	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForceReleased:
 		if m.fromStart && m.holders[name] != e.Token && name != sharedLockName {
-			m.addViolation("%s: at index %d token %d ended, and %d held it", name, index, e.Token, m.holders[name])
+			m.addViolation("%s: at index %d token %d was freed, but the holder was %d", name, index, e.Token, m.holders[name])
 		}
 		delete(m.holders, name)
 		m.ended[e.Token] = *e
@@ -247,7 +247,7 @@ func (tr *traffic) checkAgainstLog(r *logReplay) {
 	for _, s := range tr.steadyHolders {
 		tr.checkGrantInLog(r, s.path[len("/v1/"):], s.lease, s.token)
 		if end, ended := r.ended[lease.Token(s.token)]; ended {
-			tr.addViolation("%s was held to the end, and in the log token %d ended: %v", s.path, s.token, end.Kind)
+			tr.addViolation("%s was held throughout, but the log shows token %d freed: %v", s.path, s.token, end.Kind)
 		}
 	}
 	for _, k := range tr.durabilityClients {
@@ -255,7 +255,7 @@ func (tr *traffic) checkAgainstLog(r *logReplay) {
 			tr.checkGrantInLog(r, "locks/"+lock.name, lock.lease, lock.token)
 			end, ended := r.ended[lease.Token(lock.token)]
 			if lease.Token(lock.token) > r.snapshotToken && (ended != lock.released || ended && end.Kind != lease.EventReleased) {
-				tr.addViolation("%s: token %d was released: %v; in the log it ended: %v %v", lock.name, lock.token, lock.released, ended,
+				tr.addViolation("%s: token %d was released: %v; freed in the log: %v %v", lock.name, lock.token, lock.released, ended,
 					end.Kind)
 			}
 		}

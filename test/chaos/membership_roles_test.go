@@ -37,7 +37,7 @@ func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 	t.Helper()
 	names := chaos.Names(nodes...)
 	for _, n := range nodes {
-		chaos.Until(t, convergeTimeout, n.Name+" to see the group as it is wanted", func() error {
+		chaos.Until(t, convergeTimeout, n.Name+" to see the expected membership", func() error {
 			r := n.Roles()
 			if err := w.check(r); err != nil {
 				return err
@@ -73,6 +73,6 @@ func stopGracefully(t *testing.T, n *chaos.Node) {
 func wantCleanExit(t *testing.T, n *chaos.Node) {
 	t.Helper()
 	if code := n.Wait(); code != 0 {
-		t.Errorf("%s ended with %d", n.Name, code)
+		t.Errorf("%s exited with code %d, want 0", n.Name, code)
 	}
 }

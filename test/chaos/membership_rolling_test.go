@@ -78,7 +78,7 @@ func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
 	}
 	for _, s := range undisturbed {
 		if s.reconnects > 0 {
-			t.Errorf("%s was held at a sidecar that was not stopped, and its stream ended", s.path)
+			t.Errorf("%s was held at a sidecar that was not stopped, but its stream closed", s.path)
 		}
 	}
 	tr.finish(g, fmt.Sprintf("all %d sidecars replaced by fresh ones", size))

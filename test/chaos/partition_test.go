@@ -23,7 +23,7 @@ func awaitLeader(t *testing.T, g *chaos.Group, nodes []*chaos.Node,
 		for _, n := range nodes {
 			l := n.Get("/v1/cluster").Want(t, 200).Body.RaftLeader
 			if l == nil || name != "" && l.Name != name {
-				return fmt.Errorf("%s says %v, another %q", n.Name, l, name)
+				return fmt.Errorf("%s reports leader %v, another node reports %q", n.Name, l, name)
 			}
 			name = l.Name
 		}
@@ -114,7 +114,7 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 	const delay = 300 * time.Millisecond
 	g.Links.Delay(follower.Name, leader.Name, delay)
 	if took := timed(follower, "delayed"); took < 2*delay {
-		t.Errorf("a request and its answer, each delayed by %s, took %s", delay, took)
+		t.Errorf("a request and its response, each delayed by %s, took %s", delay, took)
 	}
 	tries := 0
 	chaos.Until(t, 10*time.Second, "a request over another link", func() error { // retry, as a busy machine may slow a request
@@ -132,7 +132,7 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 	late := follower.AskOnceSent("POST", "/v1/locks/late", "ttl", "5m")
 	select {
 	case early := <-late:
-		t.Fatalf("answered over a cut link: %s", early)
+		t.Fatalf("got a response over a cut link: %s", early)
 	case <-time.After(delay):
 	}
 	third.Post("/v1/locks/meanwhile", "ttl", "5m").Want(t, 201)
@@ -151,6 +151,6 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 
 	leader.Kill()
 	if _, err := net.Dial("tcp", leader.Peer); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("the peer port of a killed process does not refuse a connection: %v", err)
+		t.Errorf("dialing a killed process: got %v, want ECONNREFUSED", err)
 	}
 }

@@ -25,7 +25,7 @@ func TestPause_RaftLeaderResumes_ReportsPause(t *testing.T) {
 
 	const reason = "its sidecar was paused for "
 	if lost := held.Await(10*time.Second, "lost"); !strings.Contains(lost.Raw, reason) {
-		t.Errorf("the holder was told %s", lost)
+		t.Errorf("lost event = %s, want it to include the reason", lost)
 	}
 	if losses := paused.Get("/v1/clients").Want(t, 200); !strings.Contains(losses.String(), reason) {
 		t.Errorf("the sidecar lists %s", losses)

@@ -57,7 +57,7 @@ func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
 	}
 	stop()
 	running.Wait()
-	t.Logf("%d grants, %d of them of holds; %d calls without an answer", o.grants.Load(), o.holds.Load(), o.interrupted.Load())
+	t.Logf("%d grants, %d of them of holds; %d calls without a response", o.grants.Load(), o.holds.Load(), o.interrupted.Load())
 	if o.interrupted.Load() == 0 || o.holds.Load() == 0 {
 		t.Error("the faults met no call")
 	}
@@ -262,6 +262,6 @@ func (p *pipelineClient) do(call api.PipelineCall) (pipelineResponse, error) {
 		}
 		return a, nil
 	case <-time.After(time.Minute):
-		return pipelineResponse{}, fmt.Errorf("no answer to %s", line)
+		return pipelineResponse{}, fmt.Errorf("no response to %s", line)
 	}
 }

@@ -32,7 +32,7 @@ func TestRandomFaults_GuaranteesHold(t *testing.T) {
 		sizes = append(sizes, 5)
 	}
 	for _, size := range sizes {
-		t.Run(fmt.Sprint("group of ", size), func(t *testing.T) {
+		t.Run(fmt.Sprint("cluster of ", size), func(t *testing.T) {
 			if len(sizes) > 1 {
 				t.Parallel()
 			}
@@ -67,7 +67,7 @@ func runRandomFaults(t *testing.T, size int, seed int64) {
 	streams, elections := h.countByKind()
 	t.Logf(
 		"%d ops (%d ok/%d failed/%d unknown), %d grants, %d handovers, %d faults of %d kinds, %d leader changes, %d violations; "+
-			"%d overstayers refused by the register, %d reads; worst unavailability %s, worst late expiry %s; "+
+			"%d stale holders rejected by the register, %d reads; worst unavailability %s, worst late expiry %s; "+
 			"%d grants by streams, of which %d were resumed, %d in elections, %d warnings of jeopardy; seed %d",
 		h.ok+h.failed+h.unknown, h.ok, h.failed, h.unknown, len(h.grants), handovers, f.total(), len(f.counts), changes,
 		len(h.violations),

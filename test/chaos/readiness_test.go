@@ -100,7 +100,7 @@ func wantMinority(t *testing.T, n *chaos.Node, held chaos.Answer) {
 		n.Get("/readyz").Want(t, 200)
 	}
 	if last < 1000 {
-		t.Errorf("a replica cut off for seconds says that it is %d ms old", last)
+		t.Errorf("partitioned replica reports staleness of %d ms, want at least 1000", last)
 	}
 	shown := n.Run("show", "--server", n.API, "kept")
 	if !strings.Contains(shown.Stdout, "lock kept is held, exclusive, as last seen by this sidecar") {

@@ -117,6 +117,6 @@ func TestRestart_LaggingFollower_CatchesUp(t *testing.T) {
 	away.AwaitReady()
 	local := away.Get("/v1/locks/missed-49", "consistency", "local").Want(t, 200)
 	if h := local.Body.Holders; len(h) != 1 || h[0].Token != last.Body.Token || local.Index() < last.Index() {
-		t.Errorf("ready, but its replica lacks what was written before: %s", local)
+		t.Errorf("ready, but its replica is missing earlier writes: %s", local)
 	}
 }

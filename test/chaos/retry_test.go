@@ -50,7 +50,7 @@ func (r *retryClient) sendFirst() {
 func (r *retryClient) abandonFirst() {
 	r.cancelFirst()
 	if a := <-r.firstResponse; a.Err == nil {
-		r.t.Errorf("the first attempt was answered: %s", a)
+		r.t.Errorf("the first attempt got a response, want an error: %s", a)
 	}
 }
 
@@ -105,7 +105,7 @@ func (clients retryClients) sendFirstWhilePaused() { clients.each((*retryClient)
 
 func (clients retryClients) wantStillQueued() {
 	clients[0].awaitFirstSidecar()
-	clients.each(func(r *retryClient) { r.wantConsistently("in line", r.checkQueued) })
+	clients.each(func(r *retryClient) { r.wantConsistently("queued", r.checkQueued) })
 }
 
 // retryInterleavings lists the orders in which the actions of the two sidecars can interleave.
@@ -234,7 +234,7 @@ func (r *retryClient) wantHeldThenRelease() {
 	term, closed := highestTerm(r.cluster), time.Now()
 	if r.hold {
 		if f := r.stream.WantOpen().Drain(); hasEvent(f, "lost") || hasEvent(f, "jeopardy") {
-			r.t.Errorf("the second attempt was told: %v", f)
+			r.t.Errorf("the second attempt received lost or jeopardy: %v", f)
 		}
 		r.stream.Close()
 	} else {

@@ -39,7 +39,7 @@ func TestHold_TLSClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	}
 	granted := time.Now()
 	if early := keepalive.Deadline().Sub(granted); early > 0 {
-		t.Errorf("granted to another %s before the last deadline that the vanished client heard of", early)
+		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
 	if took, most := granted.Sub(vanished), ttl/3+httpapi.DeadPeerTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
 		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadPeerTimeout, took)

@@ -118,7 +118,7 @@ func TestPeerPort_KeysAndNoSecret_StaysClosed(t *testing.T) {
 	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
 	if conn, err := net.Dial("tcp", w.Peer); err == nil {
 		conn.Close()
-		t.Error("a user of this machine can join the group without an API key")
+		t.Error("a user of this machine can join the cluster without an API key")
 	}
 	w.write(w.clientKeyFile, oldKey)
 	if _, err := w.client(client.WithAPIKeyFile(w.clientKeyFile)).TryLock(t.Context(), "job",
@@ -141,7 +141,7 @@ func TestPeerPort_KeysAddedToMember_FailsToStart(t *testing.T) {
 	ran := n.Run("serve", "--node", n.Name, "--data-dir", n.Dir, "--api-addr", n.API, "--peer-addr", n.Peer,
 		"--api-access-file", keys)
 	if ran.Code != 1 || !strings.Contains(ran.Stderr, "belongs to a multi-node cluster") {
-		t.Errorf("it ended with %d: %s", ran.Code, ran.Stderr)
+		t.Errorf("exited with code %d: %s", ran.Code, ran.Stderr)
 	}
 }
 
@@ -167,9 +167,9 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	w.newCertificate()
 	w.write(w.clientKeyFile, newKey)
 	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey))
-	chaos.Until(t, reloadTimeout, "the old key to be refused", func() error {
+	chaos.Until(t, reloadTimeout, "the old key to be rejected", func() error {
 		if _, err := admin.New(stale).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
-			return fmt.Errorf("it is answered %v", err)
+			return fmt.Errorf("got %v, want ErrForbidden", err)
 		}
 		return nil
 	})
@@ -201,7 +201,7 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	chaos.Until(t, reloadTimeout, "the broken file to be named", func() error {
 		if text := w.Log(); !strings.Contains(text, "level=ERROR") ||
 			!strings.Contains(text, "line 3: invalid YAML, an unknown or duplicate field") {
-			return errors.New("the log says nothing of it")
+			return errors.New("the log does not report the invalid file")
 		}
 		return nil
 	})
@@ -236,9 +236,9 @@ func TestAPIKeys_WhileDraining_AreReloaded(t *testing.T) {
 		return nil
 	})
 	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey))
-	chaos.Until(t, reloadTimeout, "the key that was removed to be refused", func() error {
+	chaos.Until(t, reloadTimeout, "the key that was removed to be rejected", func() error {
 		if _, err := admin.New(other).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
-			return fmt.Errorf("it is answered %v", err)
+			return fmt.Errorf("got %v, want ErrForbidden", err)
 		}
 		return nil
 	})
@@ -357,7 +357,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 	other.Start()
 	if code := other.Wait(); code != 1 || !strings.Contains(other.Log(), "socket "+w.socket+" is in use") ||
 		!strings.Contains(other.Log(), "--api-socket") {
-		t.Errorf("a second process on the socket ended with %d", code)
+		t.Errorf("a second process on the socket exited with code %d", code)
 	}
 	if err := ask(); err != nil {
 		t.Errorf("after another has tried: %v", err)
@@ -367,14 +367,14 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 	third := chaos.Plan(t, 1, "--api-socket", file).Nodes[0]
 	third.Start()
 	if code := third.Wait(); code != 1 || !strings.Contains(third.Log(), "not a socket; not replacing it") {
-		t.Errorf("a file in place of the socket: ended with %d", code)
+		t.Errorf("a file in place of the socket: exited with code %d", code)
 	}
 	if content, err := os.ReadFile(file); err != nil || string(content) != "data" {
 		t.Errorf("the file has %q: %v", content, err)
 	}
 	w.Terminate()
 	if code := w.Wait(); code != 0 {
-		t.Errorf("ended with %d", code)
+		t.Errorf("exit code = %d, want 0", code)
 	}
 }
 
@@ -400,7 +400,7 @@ func TestStartup_InvalidKeysOrCertificate_Fails(t *testing.T) {
 		n.Start()
 		if code := n.Wait(); code != 1 || !strings.Contains(n.Log(), want) || !strings.Contains(n.Log(), args[0]) ||
 			strings.Contains(n.Log(), "topsecret") {
-			t.Errorf("%s: ended with %d: %s", want, code, n.Log())
+			t.Errorf("%s: exited with code %d: %s", want, code, n.Log())
 		}
 		if _, err := os.Stat(n.Dir); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s: something was opened before: %v", want, err)

@@ -144,12 +144,12 @@ func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
 	for end := time.Now().Add(4 * ttl); time.Now().Before(end); {
 		f, err := waiting.Next(time.Until(end))
 		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrQuiet {
-			t.Fatalf("the client, which nobody can reach, lost its hold: %s %v", f, err)
+			t.Fatalf("the unreachable client lost its hold: %s %v", f, err)
 		}
 	}
 	told := lastDeadline(append([]chaos.Frame{held}, hold.Drain()...))
 	if !told.Before(time.Now()) {
-		t.Fatalf("the client heard something over a cut wire, its deadline is in %s", time.Until(told))
+		t.Fatalf("the client received data over a cut link; its deadline is in %s", time.Until(told))
 	}
 	wire.Heal()
 	first, err := hold.Next(10 * time.Second)

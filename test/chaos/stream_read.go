@@ -122,7 +122,7 @@ func WantEOF(t interface {
 }, err error) {
 	t.Helper()
 	if err != io.EOF {
-		t.Errorf("the sidecar ends a stream in order: %v", fmt.Sprint(err))
+		t.Errorf("stream closed with %v, want EOF", fmt.Sprint(err))
 	}
 }
 

@@ -55,7 +55,7 @@ func TestSystemd_NotificationsMatchReadiness(t *testing.T) {
 	first.Start()
 	msg := s.nextMessage()
 	if !strings.HasPrefix(msg, "STATUS=") || len(msg) < len("STATUS=")+10 {
-		t.Errorf("systemd heard %q first, want what is waited for", msg)
+		t.Errorf("first notification = %q, want a startup STATUS", msg)
 	}
 	first.Get("/readyz").Want(t, 503, "not_ready")
 	for _, n := range g.Others(first) {
@@ -65,13 +65,13 @@ func TestSystemd_NotificationsMatchReadiness(t *testing.T) {
 		msg = s.nextMessage()
 	}
 	if msg != "READY=1\nSTATUS=ready" {
-		t.Fatalf("systemd heard %q, want that it is ready", msg)
+		t.Fatalf("notification = %q, want READY=1", msg)
 	}
 	first.Get("/readyz").Want(t, 200)
 	held := first.Post("/v1/locks/job", "ttl", "1h").Want(t, 201).Body
 	first.Terminate()
 	if msg = s.nextMessage(); msg != "STOPPING=1" {
-		t.Errorf("systemd heard %q, want that it stops", msg)
+		t.Errorf("notification = %q, want STOPPING=1", msg)
 	}
 	first.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200) // a draining node still serves its clients
 	first.Delete("/v1/locks/job", "lease", held.Lease).Want(t, 200)

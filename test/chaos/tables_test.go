@@ -57,7 +57,7 @@ func TestTable_TwoRegions(t *testing.T) {
 			}
 			for range samplesPerFailure {
 				for _, cut := range []bool{false, true} {
-					chaos.Until(t, time.Minute, "a group that survives a failure", func() error {
+					chaos.Until(t, time.Minute, "a cluster that tolerates a failure", func() error {
 						leader = g.Leader()
 						if a := leader.Get("/v1/cluster"); a.Body.Tolerance != 1 {
 							return fmt.Errorf("%s", a)

@@ -131,7 +131,7 @@ func (s *transcriptShell) check(p transcriptStep, j *shellJob) {
 
 func (s *transcriptShell) compare(p transcriptStep, j *shellJob) error {
 	if got := strings.TrimSpace(j.status.String()); p.status == "" || got != p.status {
-		return fmt.Errorf("status %s, the page says %q: %s", got, p.status, j.out.String())
+		return fmt.Errorf("status %s, want %q as documented: %s", got, p.status, j.out.String())
 	}
 	want, got := p.want, strings.ReplaceAll(j.out.String(), "\r\n", "\n")
 	if strings.HasPrefix(want, "HTTP/") {

@@ -130,7 +130,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	}
 	fresh := g.Add("n4", append(chaos.Join(g.Nodes...), "--cluster-size", "3")...)
 	fresh.Start()
-	chaos.Until(t, 20*time.Second, "the group to refuse the old release", func() error {
+	chaos.Until(t, 20*time.Second, "the cluster to reject the old release", func() error {
 		if a := fresh.Get("/readyz"); !strings.Contains(a.Raw, "the cluster uses features of sidelock v99.0.0") {
 			return errors.New(a.String())
 		}
@@ -140,6 +140,6 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	n.Program = old
 	n.Start()
 	if code := n.Wait(); code != 1 || !strings.Contains(n.Log(), "this data needs v99.0.0 or a later release") {
-		t.Errorf("the old release ended with %d, and does not say which one the data needs", code)
+		t.Errorf("the old release exited with code %d, want 1 and a log that names the required release", code)
 	}
 }

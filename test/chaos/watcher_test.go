@@ -167,7 +167,7 @@ func compareWatchers(t testing.TB, watchers []*watcher) *eventChecker {
 		for _, s := range w.segments {
 			for _, e := range s.events {
 				if other, ok := c.byID[e.ID]; ok && other.Raw != e.Raw {
-					t.Errorf("%s was told %s, another %s", w.name, e.Raw, other.Raw)
+					t.Errorf("%s received %s, another watcher %s", w.name, e.Raw, other.Raw)
 				}
 				c.byID[e.ID] = e
 			}
@@ -189,12 +189,12 @@ func compareWatchers(t testing.TB, watchers []*watcher) *eventChecker {
 // checkSegment checks a segment that must start after the position before, and returns its last position.
 func (c *eventChecker) checkSegment(w *watcher, s eventSegment, before string) (end string) {
 	if len(s.state) == 0 {
-		c.t.Errorf("%s was told events before any state", w.name)
+		c.t.Errorf("%s received events before any state", w.name)
 		return before
 	}
 	begin := lastFrame(s.state)
 	if begin.More || begin.ID == "" {
-		c.t.Errorf("%s: a state that never ended, with %d parts and %d events after it", w.name, len(s.state), len(s.events))
+		c.t.Errorf("%s: incomplete state, with %d parts and %d events after it", w.name, len(s.state), len(s.events))
 		return before
 	}
 	if before != "" && compareIDs(begin.ID, before) <= 0 {

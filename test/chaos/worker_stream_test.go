@@ -125,11 +125,11 @@ func (w *worker) readFrames(s *chaos.Stream, g *observedGrant, duration time.Dur
 			}
 		case "lost":
 			if f.At.Before(g.safeUntil) {
-				w.h.addViolation("%s: token %d was told lost %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(f.At), f)
+				w.h.addViolation("%s: token %d was reported lost %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(f.At), f)
 			}
 			err = errLost
 		default:
-			w.h.addViolation("%s: token %d was told %s", g.name, g.token, f)
+			w.h.addViolation("%s: token %d got unexpected event %s", g.name, g.token, f)
 		}
 		w.h.mu.Unlock()
 		if err != nil {

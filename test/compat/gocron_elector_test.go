@@ -83,7 +83,7 @@ func countFinishedJobs(t *testing.T, record, killed string) map[string]int {
 			finished[name]++
 			running = ""
 		case running != "" && running != killed:
-			t.Fatalf("%s begins while %s runs the job:\n%s", name, running, text)
+			t.Fatalf("%s started while %s runs the job:\n%s", name, running, text)
 		default:
 			running = name
 		}
@@ -126,5 +126,5 @@ func TestElector_LeaderKilled_JobFailsOver(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("a job ended %s after the leader was killed", time.Since(killed).Round(time.Millisecond))
+	t.Logf("a job finished %s after the leader was killed", time.Since(killed).Round(time.Millisecond))
 }

@@ -194,6 +194,6 @@ func (p *program) wantHolding(task string) {
 func (p *program) wantStoppedBefore(task string, granted time.Time) {
 	p.t.Helper()
 	if l, ok := p.find(task, "out"); !ok || l.at.After(granted) {
-		p.t.Errorf("%s: the work %s goes on when another client has the lock", p.name, task)
+		p.t.Errorf("%s: task %s is still running while another client has the lock", p.name, task)
 	}
 }

@@ -72,11 +72,11 @@ func testImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !reflect.DeepEqual(built.Config, released.Config) {
-		t.Errorf("the Dockerfile says %+v\ntools/image.json says %+v", built.Config, released.Config)
+		t.Errorf("Dockerfile config = %+v\ntools/image.json config = %+v", built.Config, released.Config)
 	}
 	if out := mustRun(t, "docker", "run", "--rm", *image, "version"); !strings.Contains(out, "sidelock "+version) ||
 		!strings.Contains(out, commit) {
-		t.Errorf("it says %q", out)
+		t.Errorf("unexpected output: %q", out)
 	}
 	created := mustRun(t, "docker", "create", *image)
 	defer mustRun(t, "docker", "rm", created)
@@ -110,7 +110,7 @@ func testSingleNode(t *testing.T) {
 	stop := func(id string) {
 		mustRun(t, "docker", "stop", "--time", "45", id)
 		if code := mustRun(t, "docker", "inspect", "--format", "{{.State.ExitCode}}", id); code != "0" {
-			t.Errorf("it ended with %s:\n%s", code, mustRun(t, "docker", "logs", id))
+			t.Errorf("exit code = %s, want 0:\n%s", code, mustRun(t, "docker", "logs", id))
 		}
 		mustRun(t, "docker", "rm", id)
 	}
@@ -135,9 +135,9 @@ func testSingleNode(t *testing.T) {
 func testDev(t *testing.T) {
 	id := mustRun(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
 	defer func() { mustRun(t, "docker", "rm", "--force", "--volumes", id) }()
-	chaos.Until(t, time.Minute, "a group of three", func() error {
+	chaos.Until(t, time.Minute, "a three-node cluster", func() error {
 		if out := mustRun(t, "docker", "logs", id); !strings.Contains(out, "Started a 3-node cluster") || !strings.Contains(out, "--pid host") {
-			return fmt.Errorf("it says %q", out)
+			return fmt.Errorf("unexpected output: %q", out)
 		}
 		return nil
 	})
@@ -190,7 +190,7 @@ func (p *composeProject) curl(app string, args ...string) (string, error) {
 func (p *composeProject) awaitHealthy() {
 	p.t.Helper()
 	for _, app := range []string{"app-1", "app-2", "app-3"} {
-		chaos.Until(p.t, 90*time.Second, app+" to hear of three healthy voters", func() error {
+		chaos.Until(p.t, 90*time.Second, app+" to report three healthy voters", func() error {
 			out, err := p.curl(app, "localhost:5625/v1/cluster")
 			if err != nil {
 				return err
@@ -238,7 +238,7 @@ func (p *composeProject) awaitLog(app, what string) {
 	p.t.Helper()
 	chaos.Until(p.t, 30*time.Second, app+" to say "+what, func() error {
 		if out := p.mustCompose("logs", "--no-color", app); !strings.Contains(out, what) {
-			return fmt.Errorf("it says %s", out)
+			return fmt.Errorf("unexpected output: %s", out)
 		}
 		return nil
 	})

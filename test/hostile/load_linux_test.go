@@ -40,7 +40,7 @@ func (b *behavior) attack(t *testing.T, addr string) (stop func()) {
 	return func() {
 		in.Close()
 		if err := c.Wait(); err != nil {
-			t.Errorf("the load ended: %v", err)
+			t.Errorf("load generator failed: %v", err)
 		}
 	}
 }

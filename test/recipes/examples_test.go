@@ -71,7 +71,7 @@ func TestExamples_EachFile_IsRun(t *testing.T) {
 			t.Errorf("no test runs %s", name)
 		}
 		if !exampleHeader.MatchString(text) {
-			t.Errorf("%s does not begin with a line that says what it does, and a line that begins with Run:", name)
+			t.Errorf("%s must start with a description line and a Run: line", name)
 		}
 	}
 }

@@ -74,7 +74,7 @@ func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
 	cluster.Nodes[0].Pause()
 	for _, s := range scripts {
 		if a := <-s.granted; a.Status != 201 {
-			t.Errorf("another, in line for it while this runs: %s: %s", s.command, a)
+			t.Errorf("queued contender was not granted the lock while this runs: %s: %s", s.command, a)
 		} else if s.on.jobRunning() {
 			t.Errorf("still runs when another has it: %s", s.command)
 		}
@@ -110,7 +110,7 @@ func TestHoldScript_SidecarRestarts_KeepsLock(t *testing.T) {
 	killed := time.Now()
 	cluster.Nodes[0].Kill()
 	cluster.Nodes[0].Start()
-	chaos.Until(t, 30*time.Second, "the first lease to have ended, had it not been renewed", func() error {
+	chaos.Until(t, 30*time.Second, "the first lease to outlive its original TTL", func() error {
 		after := cluster.Nodes[1].Get("/v1/locks/restarted").Want(t, 200).Body.Holders
 		if len(after) != 1 || after[0].Token != before[0].Token || !term.jobRunning() {
 			t.Fatalf("%s after the kill: held by %v, as before by %v; the command runs: %v", time.Since(killed), after, before,
@@ -183,7 +183,7 @@ func TestHoldScript_DelayedKeepalives_StopsBeforeNextGrant(t *testing.T) {
 	<-time.After(ttl / 5) // while the command still runs
 	link.Heal()
 	if a := <-granted; a.Status != 201 {
-		t.Errorf("another, in line for it: %s", a)
+		t.Errorf("queued contender was not granted the lock: %s", a)
 	} else if term.jobRunning() {
 		t.Error("the command still runs when another has the lock")
 	}

@@ -89,7 +89,7 @@ func startPostgres(t *testing.T) (env []string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stopPostgres(t, server, log.Name()) })
-	chaos.Until(t, postgresTimeout, "PostgreSQL to answer", func() error {
+	chaos.Until(t, postgresTimeout, "PostgreSQL to respond", func() error {
 		return command("pg_isready", "-q", "-h", dir).Run()
 	})
 	return []string{"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH"), "PGHOST=" + dir, "PGUSER=postgres",

@@ -245,7 +245,7 @@ func (term *terminal) runCurl(s step, command string) (rest []string, err error)
 		return nil, err
 	}
 	if !term.anyStatus && string(code) != s.status {
-		return nil, fmt.Errorf("status %s, the page says %q: %s", code, s.status, text)
+		return nil, fmt.Errorf("status %s, want %q as documented: %s", code, s.status, text)
 	}
 	trial, rest := term.bindings.clone(), s.want
 	for got := range strings.Lines(string(text)) {
@@ -272,7 +272,7 @@ func (term *terminal) awaitDone(s step) {
 		case line, more := <-term.lines:
 			switch {
 			case !more:
-				term.t.Fatalf("%s: %s\nthe terminal has ended", s.at, s.command)
+				term.t.Fatalf("%s: %s\nthe shell has exited", s.at, s.command)
 			case line == doneMarker:
 				return
 			}
@@ -315,7 +315,7 @@ func (term *terminal) expect(s step, want []string, untilDone bool) {
 		err := errors.New("the page has nothing more")
 		switch {
 		case !more:
-			term.t.Fatalf("%s: %s\nthe terminal has ended", s.at, s.command)
+			term.t.Fatalf("%s: %s\nthe shell has exited", s.at, s.command)
 		case line == doneMarker && untilDone:
 			untilDone = false
 			continue

@@ -118,7 +118,7 @@ func startDev(t *testing.T, p page) (*chaos.Group, devNode) {
 		select {
 		case line, more := <-lines:
 			if !more {
-				t.Fatalf("dev has ended:\n%s", printed)
+				t.Fatalf("dev has exited:\n%s", printed)
 			}
 			printed += line + "\n"
 		case <-timer.C:

@@ -50,9 +50,9 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	var next chaos.Answer
 	wait.Go(func() { next = here.Post("/v1/locks/deploy", "owner", "web-1", "wait", "60s", "ttl", "60s") })
 	p.holds(`document.querySelector("` + rowSelector("lock", "deploy") + `").lastChild.textContent === '1'`)
-	p.shows("#kept-rows", "deploy", "web-1", "waiting, number 1 in line")
+	p.shows("#kept-rows", "deploy", "web-1", "queued at position 1")
 	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "deploy")+" a`).click()")
-	p.shows("#detail", "deploy", "Waiting, next one first", "web-1")
+	p.shows("#detail", "deploy", "Waiting, in queue order", "web-1")
 	mustEvaluate[any](p, "document.querySelector('.force summary').click()")
 	p.shows("#detail code", "sidelock release --force deploy --token "+strconv.FormatUint(held.Body.Token, 10))
 	p.holds("document.querySelectorAll('form:not(#key-form)').length === 0") // the page is read-only
@@ -83,19 +83,19 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.shows("#dots li[data-health=unreachable]", leader.Name, "unreachable")
 	p.shows("#member-rows tr.away", leader.Name, "unreachable")
 	p.shows("#group-count", "1 unreachable")
-	p.shows("#feed", "group\n"+leader.Name+" is unreachable", "group\n"+g.Leader().Name+" is the Raft leader")
+	p.shows("#feed", "cluster\n"+leader.Name+" is unreachable", "cluster\n"+g.Leader().Name+" is the Raft leader")
 	p.shows("#announce", "At risk: one more voter failure will cause quorum loss")
 	other.Post("/v1/locks/after", "owner", "web-2", "ttl", "60s").Want(t, 201)
 	p.shows(rowSelector("lock", "after"), "web-2")
 
 	here.Pause()
-	p.shows("#link", "no answer for")
+	p.shows("#link", "no response for")
 	here.Resume()
 	p.shows("#link", "live")
 
 	here.Kill()
 	p.shows("#link", "disconnected for")
-	p.shows("#headline", here.Name+" does not answer")
+	p.shows("#headline", here.Name+" is not responding")
 	p.shows("#member-rows tr:has(.also:not(:empty))", here.Name, "unreachable")
 	here.Start()
 	p.shows("#link", "live")
@@ -315,7 +315,7 @@ func TestFeed_StreamErrorOrGap_IsReported(t *testing.T) {
 
 	streams(200, `{"event":"state","index":9,"locks":[],"elections":[],"more":true}`+"\n"+
 		`{"event":"state","id":"10.0","index":9,"locks":[],"elections":[],"more":false}`+"\n")
-	p.shows("#feed", "Events are missing here: the sidecar no longer remembers them.\n", "granted\na web-0")
+	p.shows("#feed", "Events are missing here: the sidecar no longer retains them.\n", "granted\na web-0")
 	p.holds("document.querySelector('#feed-trouble').hidden")
 	// The state spanned several messages, and the page needs none of it. It requests only later events instead, and
 	// accepts the state if it is sent again.
@@ -336,7 +336,7 @@ func TestFeed_HoveredOrFocused_Pauses(t *testing.T) {
 	} {
 		mustEvaluate[any](p, how[0])
 		n.Post("/v1/locks/"+name, "owner", "web-1", "ttl", "10m").Want(t, 201)
-		p.shows("#feed-count", "1 event to come when you leave the list")
+		p.shows("#feed-count", "1 event pending until you leave the list")
 		if shown := p.text("#feed"); strings.Contains(shown, "granted\n"+name+" web-1") {
 			t.Errorf("it moved: %s", shown)
 		}
@@ -387,11 +387,11 @@ func TestDetail_LockHasValue_ShowsVersionAndSize(t *testing.T) {
 	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "import")+" a`).click()")
 	p.shows("#detail", "import", "web-0")
 	n.Put("/v1/values/import", "value", "row 4 of 9", "token", strconv.FormatUint(held.Body.Token, 10)).Want(t, 200)
-	p.shows("#detail", "It has a value of 10 bytes, version ", "value stored web-0")
+	p.shows("#detail", "Stored value: 10 bytes, version ", "value stored web-0")
 	p.holds("!document.body.textContent.includes('row 4 of 9')")
 	n.Delete("/v1/values/import").Want(t, 200)
 	p.shows("#detail", "value deleted")
-	p.holds("!document.querySelector('#detail').textContent.includes('It has a value')")
+	p.holds("!document.querySelector('#detail').textContent.includes('Stored value')")
 }
 
 func TestForcedRelease_DisplayedCommands_FreeLock(t *testing.T) {
@@ -438,8 +438,8 @@ func TestForcedRelease_HolderIsProcess_ShowsKill(t *testing.T) {
 	n.Post("/v1/locks/report", "owner", "web-2:30729", "ttl", "1h", "metadata.command", "report.sh").Want(t, 201)
 	p := openPage(t, n)
 	for name, how := range map[string][]string{
-		"nightly": {"end it on web-2, and what it has started:", "kill -9 30728"},
-		"report":  {"sidelock ends report.sh on web-2 itself. Do not kill sidelock"},
+		"nightly": {"kill it and its child processes on web-2:", "kill -9 30728"},
+		"report":  {"sidelock will terminate report.sh on web-2 itself. Do not kill sidelock"},
 	} {
 		p.shows(rowSelector("lock", name), "web-2")
 		mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", name)+" a`).click()")

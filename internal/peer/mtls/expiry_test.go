@@ -34,7 +34,7 @@ func TestExpiries_ListsWholeChain(t *testing.T) {
 		t.Errorf("%q\nnot\n%q", got, want)
 	}
 	if e := managerFromSecrets(t, oldSecret).Expiries(); len(e) != 0 {
-		t.Errorf("a secret ends: %v", e)
+		t.Errorf("got expiries %v for a secret, want none", e)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestDescribeExpiries_ClassifiesByRemainingLifetime(t *testing.T) {
 		ended, soon := DescribeExpiries(now, c.all)
 		for _, text := range [][2]string{{ended, c.ended}, {soon, c.soon}} {
 			if (text[0] == "") != (text[1] == "") || !strings.Contains(text[0], text[1]) {
-				t.Errorf("%s: ended %q, soon %q", name, ended, soon)
+				t.Errorf("%s: got expired %q, expiring soon %q", name, ended, soon)
 			}
 		}
 	}

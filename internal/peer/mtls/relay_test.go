@@ -29,9 +29,9 @@ func TestDialViaRelay_BothEnds_VerifyEachOther(t *testing.T) {
 	}
 	must(t, through(a))
 	if _, err := untrusted.dial(relay); err != nil {
-		t.Errorf("the relay does not trust the stranger: %v", err)
+		t.Errorf("the relay rejected a peer that it should trust: %v", err)
 	}
 	if through(untrusted) == nil {
-		t.Error("a relay lets a stranger in")
+		t.Error("an untrusted peer connected through the relay")
 	}
 }

@@ -25,7 +25,7 @@ func (m handshakeCase) run(t *testing.T) {
 	c, err := a.dial(b)
 	if len(m.wantCallerErr) == 0 {
 		if err != nil {
-			t.Fatalf("refused: %v\nlog of the other:\n%s", err, b.log.text())
+			t.Fatalf("rejected: %v\npeer's log:\n%s", err, b.log.text())
 		}
 		must(t, ping(c))
 		return
@@ -34,7 +34,7 @@ func (m handshakeCase) run(t *testing.T) {
 		t.Fatal("let in")
 	}
 	if gap := missingSubstrings(err.Error(), m.wantCallerErr); len(gap) > 0 {
-		t.Errorf("the caller is not told %q, but: %v", gap, err)
+		t.Errorf("the caller's error is missing %q: %v", gap, err)
 	}
 	if len(m.wantCalleeLog) > 0 {
 		b.log.await(t, append([]string{"WARN", "remote="}, m.wantCalleeLog...)...)

@@ -236,7 +236,7 @@ func TestOpen_BitFlipped_IsRejectedOrHarmless(t *testing.T) {
 		}
 	}
 	if rejected < 1000 {
-		t.Errorf("only %d damages were refused", rejected)
+		t.Errorf("%d corruptions were rejected, want at least 1000", rejected)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestOpen_FilesMixedUp_IsRejected(t *testing.T) {
 		lost := d.clone()
 		delete(lost.files, name)
 		if l, err := open(lost, testOwner, smallSegmentBytes); err == nil && l.StartIndex() == 1 {
-			t.Errorf("%s is missing, and the log begins at 1", name)
+			t.Errorf("%s is missing, but the log starts at 1", name)
 		}
 		foreign := other.clone()
 		l, err := open(foreign, testOwner+1, smallSegmentBytes)
@@ -437,7 +437,7 @@ func TestStartIndex_EarlierSegmentLost_IsNextEntry(t *testing.T) {
 	clear(d.files[segmentName(2)].content[sectorSize:]) // it has no entry yet
 	l, err := open(d, testOwner, smallSegmentBytes)
 	if err != nil || l.StartIndex() != 7 {
-		t.Errorf("the log begins at %d, %v", l.StartIndex(), err)
+		t.Errorf("StartIndex = %d, error %v; want 7", l.StartIndex(), err)
 	}
 }
 
@@ -447,7 +447,7 @@ func TestOpen_SegmentLost_RemovesNothing(t *testing.T) {
 	before := len(d.files)
 	l, err := open(d, testOwner, smallSegmentBytes)
 	if err != nil || l.StartIndex() == 1 || len(d.files) != before {
-		t.Fatalf("the log begins at %d, %d of %d files are left, %v", l.StartIndex(), len(d.files), before, err)
+		t.Fatalf("the log starts at %d, %d of %d files are left, error %v", l.StartIndex(), len(d.files), before, err)
 	}
 	last, _ := l.LastIndex()
 	if err := l.DeleteRange(1, last-1); err != nil || d.files[segmentName(1)] != nil {

@@ -37,7 +37,7 @@ func TestFrames_RoundTrip_PreservesContentAndOrder(t *testing.T) {
 		t.Errorf("sent after the end: %v", err)
 	}
 	if _, _, _, err := readFrame(in); err == nil {
-		t.Error("the other side was not told")
+		t.Error("readFrame on the other side succeeded, want an error")
 	}
 }
 
@@ -114,7 +114,7 @@ func TestConn_Closed_PendingRequestsHaveUnknownOutcome(t *testing.T) {
 		l.wg.Wait()
 		remote.Close()
 		if err := <-got; err == nil || errors.Is(err, replica.ErrNotApplied) {
-			t.Errorf("%v: told as %v", cause, err)
+			t.Errorf("%v: got %v, want an error other than ErrNotApplied", cause, err)
 		}
 		if _, err := l.send(frameCommand, nil, func([]byte, error) { t.Error("called back") }); !errors.Is(err,
 			replica.ErrNotApplied) {

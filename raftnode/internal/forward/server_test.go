@@ -62,7 +62,7 @@ func TestServer_MalformedRequest_IsRejected(t *testing.T) {
 		"a query":               {frameQuery, lease.Append(nil, &lease.Query{Kind: lease.QueryClaimsVia}), replica.ErrNotLeader},
 	} {
 		if _, err := c.roundTrip(t.Context(), sent.kind, sent.payload); err != sent.want {
-			t.Errorf("%s: answered with %v, want %v", what, err, sent.want)
+			t.Errorf("%s: got %v, want %v", what, err, sent.want)
 		}
 	}
 	c.close(replica.ErrClosing)
@@ -110,7 +110,7 @@ func TestHandlePong_MalformedPong_IsIgnored(t *testing.T) {
 		c.handlePong(time.Now(), 0, "stranger", []byte(pong))
 	}
 	if table.View() != view || !table.Get("stranger").LastContact.IsZero() {
-		t.Error("a malformed answer to a ping changed what the node knows")
+		t.Error("a malformed ping response changed the peer table")
 	}
 }
 
@@ -177,11 +177,11 @@ func TestAdmit_ClusterFull_AdmitsOnlyKnownNodes(t *testing.T) {
 	view := &peers.View{Nodes: []peers.Node{{ID: "known", Role: peers.Proxy}}}
 	for i := range MaxNodes {
 		if isFull(table, view, "new") {
-			t.Fatalf("the group is full with %d sidecars", i)
+			t.Fatalf("the cluster is full with only %d sidecars", i)
 		}
 		table.Registry.RecordConnect(peer.Hello{Identity: peer.Identity{NodeID: fmt.Sprint("node-", i)}})
 	}
 	if !isFull(table, view, "new") || isFull(table, view, "known") {
-		t.Errorf("refused: a new one %v, a known one %v", isFull(table, view, "new"), isFull(table, view, "known"))
+		t.Errorf("isFull = %v for a new node and %v for a known one, want true and false", isFull(table, view, "new"), isFull(table, view, "known"))
 	}
 }

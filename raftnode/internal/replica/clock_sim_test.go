@@ -166,7 +166,7 @@ func (g *simCluster) check() error {
 		h := &g.nodes[i].leaderTime
 		for _, a := range g.offsets {
 			if fast := time.Duration(h.now) - g.real - a.offset; fast > 0 && a.term <= h.term {
-				return fmt.Errorf("in term %d, node %d has heard a time that is %v too late for term %d", h.term, i, fast, a.term)
+				return fmt.Errorf("in term %d, node %d received a time that is %v ahead for term %d", h.term, i, fast, a.term)
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func TestLeaderClock_RandomSteps_IsMonotonicAndBounded(t *testing.T) {
 			t.Fatalf("from %d to %d in %v", last, now, step)
 		}
 		if now.Sub(last) > max(step, 0) {
-			t.Fatalf("cluster time went on by %v in %v", now.Sub(last), step)
+			t.Fatalf("cluster time advanced by %v in %v", now.Sub(last), step)
 		}
 		last = now
 	}
@@ -115,7 +115,7 @@ func TestLastLeaderTime_Leading_IgnoresEarlierTerms(t *testing.T) {
 	}
 	h.record(8, 90)
 	if _, leads := h.startLeading(7); leads || h.get() != 90 {
-		t.Errorf("it leads though it has heard a later leader, and knows the time %d", h.get())
+		t.Errorf("after contact from a later leader: node is leading or has time %d, want not leading and 90", h.get())
 	}
 }
 

@@ -21,7 +21,7 @@ func newerReleaseData() (snapshot, entry []byte) {
 func wantUpgradeHint(t *testing.T, err error) {
 	t.Helper()
 	if !errors.Is(err, lease.ErrNewer) {
-		t.Fatalf("not refused as newer: %v", err)
+		t.Fatalf("got %v, want ErrNewer", err)
 	}
 	for _, part := range []string{"upgrade this node", "Start the release that this data directory last ran with",
 		"`sidelock members`"} {
@@ -48,7 +48,7 @@ func TestFSM_NewerData_StopsWithUpgradeHint(t *testing.T) {
 		tick := lease.Entry{Term: 1}
 		if err, failed := m.Apply(&raft.Log{Index: 2, Term: 1, Data: lease.AppendEntry(nil, &tick)}).(error); !failed ||
 			m.applied.Load() != 0 {
-			t.Errorf("%s: went on after it: %v", name, err)
+			t.Errorf("%s: continued after the entry: %v", name, err)
 		}
 		if _, err := m.Snapshot(); err == nil {
 			t.Errorf("%s: can be made a snapshot of", name)

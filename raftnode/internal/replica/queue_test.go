@@ -24,7 +24,7 @@ func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 	}
 	for range queueReserve {
 		if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); err != nil {
-			t.Fatalf("a renewal was refused: %v", err)
+			t.Fatalf("a renewal was rejected: %v", err)
 		}
 	}
 	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); !errors.Is(err, ErrQueueFull) {
@@ -126,7 +126,7 @@ func TestQueue_Close_FailsPendingAsNotApplied(t *testing.T) {
 	add("cancelled").Claim()
 	q.Close(ErrNotLeader)
 	if calls["waiting"] != 1 || calls["sealed"] != 0 || calls["cancelled"] != 0 {
-		t.Errorf("heard: %v", calls)
+		t.Errorf("got calls %v, want one, for the waiting proposal", calls)
 	}
 	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); !errors.Is(err, ErrNotApplied) {
 		t.Errorf("a closed queue took a command: %v", err)

@@ -49,7 +49,7 @@ func TestFailOnShutdown_PendingEntry_ReturnsError(t *testing.T) {
 		shutdown := r.Shutdown()
 		close(down)
 		if err := <-errCh; !errors.Is(err, raft.ErrRaftShutdown) {
-			t.Errorf("it is answered with %v", err)
+			t.Errorf("got %v, want ErrRaftShutdown", err)
 		}
 		close(m.unblock)
 		if err := shutdown.Error(); err != nil {
@@ -84,7 +84,7 @@ func TestVerifyLeader_RaftShutDown_LeaksNoGoroutine(t *testing.T) {
 		synctest.Wait()
 		for i, v := range verifiers {
 			if v.heartbeatPending.Load() {
-				t.Errorf("call %d still waits for an answer", i)
+				t.Errorf("call %d is still waiting for a response", i)
 			}
 		}
 	})

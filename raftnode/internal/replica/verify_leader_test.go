@@ -47,22 +47,22 @@ func TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount(t *testing.T) {
 		}
 		first := startVerify()
 		c.recordAck("b", 7, 100)
-		wantPending(first, "an answer to a request sent before the question")
+		wantPending(first, "an ack of a request sent before the verification")
 		c.recordAck("spare", 7, 1000)
-		wantPending(first, "a nonvoter's answer")
+		wantPending(first, "a non-voter's ack")
 		c.recordAck("stranger", 7, 1000)
-		wantPending(first, "an answer of no member")
+		wantPending(first, "a non-member's ack")
 		c.recordAck("self", 7, 1000)
-		wantPending(first, "the leader's own answer, counted twice")
+		wantPending(first, "the leader's own ack, counted twice")
 		c.recordAck("b", 6, 1000)
-		wantPending(first, "an answer of another term")
+		wantPending(first, "an ack from another term")
 
 		second := startVerify()
 		c.recordAck("b", 7, f.sent.Load())
 		if err := <-first; err != nil {
-			t.Errorf("a voter's answer to a later request: %v", err)
+			t.Errorf("after a voter's ack of a later request: got %v, want nil", err)
 		}
-		wantPending(second, "an answer to a request sent before this question, though after another")
+		wantPending(second, "an ack of a request sent between the two verifications")
 		c.recordAck("c", 7, f.sent.Load()+1)
 		if err := <-second; err != nil {
 			t.Errorf("the second question: %v", err)
@@ -87,7 +87,7 @@ func TestHasQuorumAcks_CountsOnlyVoters(t *testing.T) {
 		{"x", map[raft.ServerID]uint64{"b": 8, "c": 8}, true},
 	} {
 		if got := hasQuorumAcks(servers, c.self, c.acks, 7); got != c.want {
-			t.Errorf("self %s, answers %v: %v, want %v", c.self, c.acks, got, c.want)
+			t.Errorf("self %s, acks %v: got %v, want %v", c.self, c.acks, got, c.want)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestAwaitAcks_RaftShutDown_Returns(t *testing.T) {
 		time.AfterFunc(time.Millisecond, func() { close(m.down) })
 		c.awaitAcks(func() bool { return false }, time.After(verifyRetryInterval), time.After(verifyTimeout))
 		if took := time.Since(start); took != time.Millisecond {
-			t.Errorf("it ended after %v", took)
+			t.Errorf("returned after %v, want 1ms", took)
 		}
 	})
 }

@@ -56,8 +56,8 @@ func TestWatchers_AlreadySeenEvent_DoesNotNotify(t *testing.T) {
 		{"a holder's own grant, applied late", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventGranted, false},
 		{"a holder is forced out", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventForceReleased, true},
 		{"a holder expires", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventExpired, true},
-		{"somebody comes to a name", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventQueued, true},
-		{"somebody is granted a name", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventGranted, true},
+		{"a waiter queues for the name", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventQueued, true},
+		{"the name is granted", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventGranted, true},
 	} {
 		w, woken := NewWatchers(), false
 		watcher := w.Add(c.i, func() { woken = true })

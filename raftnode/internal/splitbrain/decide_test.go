@@ -171,7 +171,7 @@ func TestDecide_AfterRecovery_BothSidesAgree(t *testing.T) {
 				want = [2]Relation{RecoveredFromCopy, Unrelated}
 			}
 			if got := [2]Relation{old, recovered}; got != want {
-				t.Errorf("the old group, then the recovered one: %s, want %s", got, want)
+				t.Errorf("relations of the old and the recovered cluster: got %s, want %s", got, want)
 			}
 		})
 	}

@@ -34,7 +34,7 @@ func (b *contest) next(timeout time.Duration) *contender {
 	case c := <-b.grants:
 		return c
 	case <-time.After(timeout):
-		b.t.Fatalf("nobody was granted the lock within %v", timeout)
+		b.t.Fatalf("no contender acquired the lock within %v", timeout)
 		return nil
 	}
 }
@@ -129,6 +129,6 @@ func (c *contender) hears(timeout time.Duration) {
 	select {
 	case <-c.lost:
 	case <-time.After(timeout):
-		c.contest.t.Fatalf("the holder was not told within %v that the lock is lost", timeout)
+		c.contest.t.Fatalf("the holder was not notified within %v that the lock is lost", timeout)
 	}
 }

@@ -113,7 +113,7 @@ func TestSemaphore_ThreeContenders_TwoHold(t *testing.T) {
 			t.Error(err)
 		}
 	case <-time.After(takeoverTimeout):
-		t.Fatal("the third one did not get the place that was released")
+		t.Fatal("the third contender did not get the slot that was released")
 	}
 	for _, s := range semaphores[1:] {
 		if err := s.Release(); err != nil {

@@ -73,7 +73,7 @@ func TestLock_SidecarRestarts_VaultKeepsLock(t *testing.T) {
 	c.node.Start()
 	select {
 	case <-c.lost:
-		t.Error("the holder lost the lock although its sidecar came back at once")
+		t.Error("the holder lost the lock although its sidecar restarted immediately")
 	case <-time.After(12 * time.Second):
 	}
 	pair, _, err := newClient(t, g.Nodes[1]).KV().Get(vault.Key, nil)

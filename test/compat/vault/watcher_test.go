@@ -94,7 +94,7 @@ func (w *watcher) awaitOne() (active *server) {
 		for s, v := range w.seen {
 			switch {
 			case v.asked.Before(since) || !v.active && !v.standby:
-				return fmt.Errorf("the Vault of %s does not answer, or is sealed", s.sidecar.Name)
+				return fmt.Errorf("the Vault of %s is unresponsive or sealed", s.sidecar.Name)
 			case v.active && active != nil:
 				return fmt.Errorf("those of %s and %s are active", s.sidecar.Name, active.sidecar.Name)
 			case v.active:
