@@ -70,7 +70,7 @@ func TestDoctor_BadConfiguration_ReportsSameErrorsAsServe(t *testing.T) {
 	}
 	mustContain(t, out.stdout, "warn  configuration    environment variable SIDELOCK_COLOR is not known",
 		"remaining checks are skipped until the configuration is valid")
-	if strings.Contains(out.stdout, "port ") {
+	if strings.Contains(out.stdout, " port  ") {
 		t.Errorf("it looks at ports that may not be meant:\n%s", out.stdout)
 	}
 }

@@ -94,7 +94,7 @@ var validSamples = []string{
 	fileImporting("lease/x_test.go", "pgregory.net/rapid"),
 	"lease/x.go\npackage lease\nimport (\n\t\"maps\"\n\t\"slices\"\n)\nvar m map[int]int\nfunc f() { for range slices.Sorted(maps.Keys(m)) { } }\n",
 	"raftnode/x_test.go\npackage raftnode\nimport (\n\t\"testing/synctest\"\n\t\"time\"\n)\nfunc f() { synctest.Wait(); time.Sleep(1) }\n",
-	"cli/x.go\n// Package cli is not\n// for other modules: any release may change it.\npackage cli\n---\nclient/x.go\n// Package client is new.\npackage client\n",
+	"cli/x.go\n// Package cli is not\n// intended for use by other modules, and any release may change it.\npackage cli\n---\nclient/x.go\n// Package client is new.\npackage client\n",
 	pageMentioning("go test ./... -run 'TestX/part' -timeout 30m   # and -run Y"),
 	pageMentioning("cd lease && go test -run TestX ./..."),
 	pageMentioning("go test -tags e2e,long ./lease -run TestSlow"),
