@@ -54,7 +54,7 @@ var holdBugs = []mutant{
 
 	{"events: resumed one too early", "raftnode/events/feed.go", "return after.Before(f.entries[i].id)", "return !f.entries[i].id.Before(after)", "./raftnode/events", "Feed|Subscription"},
 	{"events: resumed one too late", "raftnode/events/feed.go", "\treturn cursor{f.epoch, f.firstSeq + uint64(i)}, true\n", "\treturn cursor{f.epoch, min(f.firstSeq+uint64(i)+1, f.nextSeq())}, true\n", "./raftnode/events", "Feed|Subscription"},
-	{"events: overflow dropped silently", "raftnode/events/feed.go", "		return nil, c, ID{}, readTooSlow\n", "\t\tc.nextSeq = f.firstSeq\n", "./raftnode/events", "Feed"},
+	{"events: overflow dropped silently", "raftnode/events/feed.go", "		return nil, c, ID{}, readTooSlow\n", "\t\tc.next = f.firstSeq\n", "./raftnode/events", "Feed"},
 	{"events: forgotten events passed over", "raftnode/events/feed.go", "	if after.Before(f.floor) {\n		return cursor{}, false\n	}\n", "", "./raftnode/events", "Feed|Subscription"},
 	{"events: the age of events does not count", "raftnode/events/feed.go", " && now-f.entries[0].addedAt > retentionTTL", "", "./raftnode/events", "Feed"},
 	{"events: an installed snapshot goes unnoticed", "raftnode/events/feed.go", "	f.epoch++\n", "", "./raftnode/events", "Feed|Subscription"},
@@ -70,7 +70,7 @@ var holdBugs = []mutant{
 	{"health: another sidecar's resignation goes unnoticed", "raftnode/internal/replica/fsm.go", "\tm.observer.OnApply(events, m.boot())\n", "", "./raftnode", "TestIsLeader_AfterResignation_IsFalse"},
 
 	{"forced release requires no authorization", "httpapi/locks.go", "\tif !req.admin && !req.keyRequired {", "	if false {", "./httpapi", "TestAuth_AdminKey_CanForceRelease|TestForceRelease_RequiresAdmin|TestRemoveMember_Admin_Succeeds"},
-	{"long poll returns on renewals", "lease/leases.go", "\tremaining := r.deadline.Sub(s.clock)\n\ts.extend(&r, s.renewalTTL(&r, &cl))\n", "\tremaining := r.deadline.Sub(s.clock)\n\ts.storeResource(cl.key(), s.name(cl.key()))\n\ts.extend(&r, s.renewalTTL(&r, &cl))\n", "./raftnode", "TestQueryChange_ReturnsOnChangeButNotOnRenewal"},
+	{"long poll returns on renewals", "lease/leases.go", "\tremaining := r.deadline.Sub(s.clock)\n\ts.extend(&r, s.renewalTTL(&r, &cl))\n", "\tremaining := r.deadline.Sub(s.clock)\n\ts.storeResource(cl.key(), s.resource(cl.key()))\n\ts.extend(&r, s.renewalTTL(&r, &cl))\n", "./raftnode", "TestQueryChange_ReturnsOnChangeButNotOnRenewal"},
 	{"a waiting renewal lets the lease run out", "raftnode/locks/query.go", "	s.renewer.add(l)\n", "", "./raftnode", "TestRenewUntilChange_"},
 	{"run: systemd's variables name sidelock", "cli/child.go", `name+"="+strconv`, `name+"!"+strconv`, "./cli", "TestRun_UnderSystemd_"},
 	{"run: a watchdog kills a waiting candidate", "cli/hold.go", "\twg.Go(func() { feedWatchdog(ctx, h.c.env) })\n", "", "./cli", "TestRun_WaitingUnderSystemd_"},

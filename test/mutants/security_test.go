@@ -36,6 +36,6 @@ var securityBugs = []mutant{
 	{"memory: event streams do not wait for unsent responses", "httpapi/events.go", "if !a.limits.AwaitMemory(ctx) {", "if false {", "./httpapi", "StreamsWait"},
 	{"wall: HTTP/2 is spoken", "httpapi/tls.go", "NextProtos: []string{\"http/1.1\"}", "NextProtos: []string{\"h2\", \"http/1.1\"}", "./httpapi", "TestTLS_RequiresTLS12AndHTTP1"},
 	{"wall: an expired certificate replaces a valid one", "httpapi/tls.go", "&& now.Before(c.NotAfter()) {", "&& false {", "./httpapi", "TestCertificate_InvalidReload_KeepsPrevious"},
-	{"wall: the client remembers a key that its file no longer has", "client/auth.go", "\t\tc.key = func() (string, error) { return readAPIKey(path) }\n", "\t\tfirst, err := readAPIKey(path)\n\t\tc.key = func() (string, error) { return first, err }\n", "./client", "KeyFile"},
+	{"wall: the client remembers a key that its file no longer has", "client/auth.go", "\t\tc.key = func() (string, error) { return readAPIKey(path) }\n", "\t\tfirst, readErr := readAPIKey(path)\n\t\tc.key = func() (string, error) { return first, readErr }\n", "./client", "KeyFile"},
 	{"wall: another process can bind the other loopback address", "server/listen.go", "config.MissingLoopbacks(bound)", "config.MissingLoopbacks(bound[:0])", "./server", "TestListenAPI_"},
 }

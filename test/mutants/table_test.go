@@ -14,7 +14,7 @@ var stateBugs = []mutant{
 	{"lifo queue", "lease/queue.go", "s.Ascend(claimRef{k, 0}", "s.Descend(claimRef{k, 1 << 63}", "./lease", "."},
 	{"release by name only", "lease/release.go",
 		"\tcl, ok := s.findClaim(&r, resourceKey{c.Space, c.Name})\n\tif !ok || c.Token != 0 && c.Token != cl.token {\n\t\treturn s.releaseEarlierGrant(&r, &cl, c)",
-		"\tcl, ok := s.findClaim(&r, resourceKey{c.Space, c.Name})\n\tif res := s.resource(resourceKey{c.Space, c.Name}); res.holders > 0 {\n\t\tcl, ok = s.claims.Get(res.holder)\n\t}\n\tif !ok {\n\t\treturn s.releaseEarlierGrant(&r, &cl, c)", "./lease", "."},
+		"\tcl, ok := s.findClaim(&r, resourceKey{c.Space, c.Name})\n\tif res := s.resource(resourceKey{c.Space, c.Name}); res.holders > 0 {\n\t\tcl, ok = s.claims.Get(res.firstHolder)\n\t}\n\tif !ok {\n\t\treturn s.releaseEarlierGrant(&r, &cl, c)", "./lease", "."},
 	{"a repeated release by a lease for many names is rejected", "lease/release.go", "case c.Token != 0 && s.tombstones", "case false && s.tombstones", "./lease", "TestRelease_ManyLocksRetried_IsIdempotent"},
 	{"waiter granted for its full TTL", "lease/acquire.go", "return min(r.ttl, WaitingTTL)", "return r.ttl", "./lease", "."},
 	{"late hang-up frees the retry's grant", "lease/withdraw.go", "stillNeeded := len(cl.attempts) > 0 ||", "stillNeeded :=", "./lease", "."},
