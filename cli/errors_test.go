@@ -36,11 +36,11 @@ func TestAdvise_SuggestsStartingSidecarOnlyIfLocalAndDown(t *testing.T) {
 	mustContain(t, advise(refused, "http://x"), "check --server, which is http://x")
 	hangs := advise(fmt.Errorf("%w: %w", client.ErrUnavailable, os.ErrDeadlineExceeded), "http://x")
 	mustContain(t, hangs, "see the sidecar's log", "check --server, which is http://x")
-	mustNotContain(t, hangs, "start the sidecar")
+	mustNotContain(t, hangs, "no sidecar is running")
 	s := newFakeSidecar(t)
 	out := invoke(t, nil, "status", "--server", "https"+strings.TrimPrefix(s.URL, "http"))
 	mustContain(t, out.stderr, "does not support TLS", "use an http:// address")
-	mustNotContain(t, out.stderr, "start the sidecar")
+	mustNotContain(t, out.stderr, "no sidecar is running")
 }
 
 // The default data directory is named sidelock, so its path resembles the error prefix.

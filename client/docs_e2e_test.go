@@ -70,7 +70,7 @@ func TestDocs_GoClientExamples_Run(t *testing.T) {
 		if err := os.WriteFile(file, []byte(program), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		run := exec.Command("go", "run", "-ldflags=-X github.com/sidelock/sidelock/client.defaultBase="+defaultBaseURL, file)
+		run := exec.Command("go", "run", "-ldflags=-X github.com/sidelock/sidelock/client.defaultBaseURL="+defaultBaseURL, file)
 		run.Env = chaos.BuildEnv()
 		out, err := run.CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "working") {

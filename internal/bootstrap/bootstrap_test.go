@@ -101,7 +101,7 @@ func TestBootstrap_Partition_RestartsStabilityWindow(t *testing.T) {
 			time.Sleep(300 * time.Millisecond)
 			for _, n := range w.nodes {
 				if len(n.storedPromises()) > 0 {
-					t.Fatalf("%s promised, though something changed within StableFor", n.cfg.ID)
+					t.Fatalf("%s promised, though something changed within StabilityWindow", n.cfg.ID)
 				}
 			}
 			for _, from := range []int{0, 1} {
