@@ -24,7 +24,7 @@ const logRepeatInterval = 10 * time.Second
 
 func newRaftLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off})
-	l.RegisterSink(&raftLogger{logger: to.With("from", "raft")})
+	l.RegisterSink(&raftLogger{logger: to.With("component", "raft")})
 	return l
 }
 
