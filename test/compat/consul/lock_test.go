@@ -9,8 +9,9 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-// fastLockOptions speed up recovery from faults by using the minimum TTL and almost no lock-delay.
-var fastLockOptions = api.LockOptions{Key: key, SessionTTL: ttl.String(), LockDelay: time.Millisecond}
+// fastLockOptions speed up recovery from faults by using the minimum TTL and a short lock-delay. With a lock-delay
+// below one second, the session would live for twice its TTL.
+var fastLockOptions = api.LockOptions{Key: key, SessionTTL: ttl.String(), LockDelay: time.Second}
 
 // TestLock_Faults_KeepsMutualExclusion injects faults while three clients, each with its own sidecar, contend for one
 // lock.
