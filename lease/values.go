@@ -135,7 +135,7 @@ func (s *applier) acquireAndStore(c *Command) Result {
 }
 
 // currentGrant returns the claim that holds the named lock, or leads the election of the same name, with the given
-// token. It returns the zero value if that grant has ended.
+// token. It returns the zero value if that grant is no longer held.
 func (s *reader) currentGrant(name string, token Token) claim {
 	for _, space := range []Space{Locks, Elections} {
 		if cl := s.holderByToken(resourceKey{space, name}, token); cl.id != 0 && cl.endReason == NotEnded {

@@ -12,7 +12,7 @@ const (
 	onRestore   faultTrigger = "a snapshot was loaded"
 	onGrant     faultTrigger = "a lock was granted, at the Raft leader"
 	onLeader    faultTrigger = "another Raft leader is known"
-	onPromotion faultTrigger = "a spare is to become a voter"
+	onPromotion faultTrigger = "a non-voter is about to be promoted"
 	onDemotion  faultTrigger = "a voter is to become a spare"
 	onAddition  faultTrigger = "an agent became a spare"
 	onRemoval   faultTrigger = "a member was removed"

@@ -85,7 +85,7 @@ func TestFailover_LeaderDiskHangs_ElectsNewLeader(t *testing.T) {
 	})
 }
 
-// outages are the ways to make a node unreachable. away starts the outage and back reverts it.
+// outages lists the faults that make a node unreachable. away starts the outage and back reverts it.
 var outages = map[string]struct {
 	away, back func(*testing.T, *testCluster, *testNode)
 }{

@@ -118,9 +118,9 @@ func TestCommitMonitor_TimeoutRunsOnlyWhileElectionHelps(t *testing.T) {
 	}
 	const most, more = CommitStallTimeout - time.Second, 2 * time.Second
 	for name, before := range map[string]func(*commitMonitor){
-		"this process was paused":    func(w *commitMonitor) { heartbeat(w, most, "b", "c"); time.Sleep(time.Minute) },
-		"a dead voter has returned":  func(w *commitMonitor) { heartbeat(w, time.Minute, "b") },
-		"a voter and a spare answer": func(w *commitMonitor) { heartbeat(w, time.Minute, "b", "spare") },
+		"this process was paused":         func(w *commitMonitor) { heartbeat(w, most, "b", "c"); time.Sleep(time.Minute) },
+		"a dead voter has returned":       func(w *commitMonitor) { heartbeat(w, time.Minute, "b") },
+		"a voter and a non-voter respond": func(w *commitMonitor) { heartbeat(w, time.Minute, "b", "spare") },
 		"a voter gets a larger entry": func(w *commitMonitor) {
 			heartbeat(w, most, "b", "c")
 			w.recordSend("c", []*raft.Log{{Data: make([]byte, MinBandwidth/4)}})

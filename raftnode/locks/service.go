@@ -22,7 +22,7 @@ import (
 // An error from Propose, from a proposal's result, or from Read wraps [replica.ErrNotApplied] if the operation is
 // known to have had no effect.
 type ReplicatedState interface {
-	// This method returns a *replica.Error until the node has joined a cluster.
+	// Admit returns a *replica.Error until the node has joined a cluster.
 	Admit() error
 	// Cluster returns the ID of the cluster that this node belongs to. On a proxy, the ID can change.
 	Cluster() string
@@ -38,7 +38,7 @@ type ReplicatedState interface {
 	// Watch calls notify once, when the state no longer matches w. It watches the Raft leader's state, or this node's
 	// if c is Local. Spurious notifications are possible, and notify must not block. Calling stop cancels the watch.
 	Watch(w replica.Watch, c Consistency, notify func()) (stop func())
-	// This method returns the number of claims, held or queued, that clients have made through this sidecar. known is
+	// CountPlaces returns the number of claims, held or queued, that clients have made through this sidecar. known is
 	// false if neither the Raft leader nor the local replica can provide it.
 	CountPlaces(ctx context.Context) (count int, known bool)
 	// LeaderChanged returns a channel that is closed when the Raft leader or the connection to it

@@ -179,7 +179,7 @@ func (c *simClient) hold(cmd lease.Command) {
 		if release && !lost { // otherwise it may keep working until its last known deadline
 			c.recordStop(cmd.Lease)
 		}
-		c.tracef("%.12s ends its hold of %v: lost %v, release %v, told %v", cmd.Lease, cmd.Names(), lost, release, notified)
+		c.tracef("%.12s closes its hold of %v: lost %v, release %v, notified %v", cmd.Lease, cmd.Names(), lost, release, notified)
 		h.Close(CloseOptions{Release: release, GrantDelivered: notified, SupersedesEarlier: c.chance(75)})
 		if lost || release {
 			return

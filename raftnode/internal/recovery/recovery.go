@@ -1,3 +1,5 @@
+// Package recovery implements `sidelock recover`. After a permanent loss of quorum, it replays the log of a stopped
+// node and rewrites its data directory as a single-node cluster with a new ID and higher fencing tokens.
 package recovery
 
 import (
