@@ -24,7 +24,7 @@ linters:
       analyze-types: true
       forbid:
         - pattern: '^raft\.(Raft\.Restore|RecoverCluster)$'
-          msg: it bypasses consensus and can give replicas different histories (guard 14 in docs/design.md)
+          msg: it bypasses consensus and can give replicas different histories (see "Forbidden restore" in docs/internals/raft-workarounds.md)
         - pattern: '^gin\.Default$'
           msg: use gin.New; Default logs to stdout and hides panics
         - pattern: '^http\.(DefaultServeMux|Handle|HandleFunc|ListenAndServe|ListenAndServeTLS|Serve|ServeTLS)$'

@@ -3,7 +3,7 @@
 #     docker build --build-arg VERSION=v1.0.0 --build-arg COMMIT=$(git rev-parse HEAD) -t sidelock .
 #     docker run --rm sidelock                    # a single-node cluster for evaluation
 #
-# To run it as a sidecar, see deploy/compose.yaml, deploy/kubernetes and docs/kubernetes.md.
+# To run it as a sidecar, see deploy/compose.yaml, deploy/kubernetes and docs/operations/kubernetes.md.
 
 FROM golang:1.26 AS build
 ARG VERSION=devel

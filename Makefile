@@ -36,7 +36,7 @@ e2e: ## run the end-to-end suite; .ci/install installs what it needs
 race: ## run the concurrent packages under the race detector
 	$(RACE_TEST) ./cli ./httpapi ./server ./internal/reload
 	$(RACE_TEST) -tags=e2e,nomsgpack ./client ./raftnode/internal/...
-	$(RACE_TEST) -tags=e2e,nomsgpack -run 'TestStorm|TestSearch$$|TestLog_ConcurrentUse' ./raftnode ./internal/store/wal
+	$(RACE_TEST) -tags=e2e,nomsgpack -run 'TestNemesis|TestSimulation$$|TestLog_ConcurrentUse' ./raftnode ./internal/store/wal
 
 lint: ## check formatting and go.mod files, and run golangci-lint
 	@files=$$(gofmt -l .) && test -z "$$files" || { echo "run gofmt on: $$files"; exit 1; }

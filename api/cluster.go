@@ -4,7 +4,7 @@ package api
 type Cluster struct {
 	ID               *string    `json:"id"`   // null until the cluster is bootstrapped
 	Name             *string    `json:"name"` // value of --cluster-name; null if unset
-	Node             Self       `json:"node"`
+	Node             NodeInfo   `json:"node"`
 	Members          []Member   `json:"members"`
 	RaftLeader       *MemberRef `json:"raft_leader"`
 	Term             uint64     `json:"term"`
@@ -17,27 +17,27 @@ type Cluster struct {
 
 // Health summarizes the health of the cluster, as printed by `sidelock status`.
 type Health struct {
-	State  string   `json:"state"`  // healthy, at_risk, full, stopped
-	Says   string   `json:"says"`   // one sentence on the state and its effect on locks
-	Grants bool     `json:"grants"` // the responding node can currently grant locks
-	Causes []string `json:"causes"` // problems and their remedies, most severe first
-	Notes  []string `json:"notes"`  // informational messages that are not faults
+	State     string   `json:"state"`     // healthy, degraded, full, stopped
+	Message   string   `json:"message"`   // one sentence on the state and its effect on locks
+	Available bool     `json:"available"` // the responding node can currently grant locks
+	Causes    []string `json:"causes"`    // problems and their remedies, most severe first
+	Notes     []string `json:"notes"`     // informational messages that are not faults
 }
 
-// Self describes the node that sent the response.
-type Self struct {
-	Name     string   `json:"name"`
-	ID       string   `json:"id"`
-	Role     *string  `json:"role"` // null until the node has joined the cluster
-	Version  *string  `json:"version"`
-	DataDir  *string  `json:"data_dir"` // for administrative commands run on that machine
-	Troubles []string `json:"troubles"`
+// NodeInfo describes the node that sent the response.
+type NodeInfo struct {
+	Name    string   `json:"name"`
+	ID      string   `json:"id"`
+	Role    *string  `json:"role"` // null until the node has joined the cluster
+	Version *string  `json:"version"`
+	DataDir *string  `json:"data_dir"` // for administrative commands run on that machine
+	Alarms  []string `json:"alarms"`
 }
 
 // Member describes one node of the cluster.
 type Member struct {
 	MemberRef
-	Role        string        `json:"role"` // "voter", "spare" (non-voter) or "agent" (proxy)
+	Role        string        `json:"role"` // "voter", "non-voter" (non-voter) or "proxy" (proxy)
 	Zone        *string       `json:"zone"`
 	Healthy     bool          `json:"healthy"`
 	LastContact *Milliseconds `json:"last_contact_ms"`
@@ -51,8 +51,8 @@ type MemberRef struct {
 	Address *string `json:"address"`
 }
 
-// RaftLeader is the response to GET /v1/cluster/leader.
-type RaftLeader struct {
+// RaftLeaderResponse is the response to GET /v1/cluster/leader.
+type RaftLeaderResponse struct {
 	RaftLeader *MemberRef `json:"raft_leader"`
 	Term       uint64     `json:"term"`
 }
@@ -64,8 +64,8 @@ type Limits struct {
 	MinTTL      Milliseconds `json:"min_ttl_ms"`    // applies to new leases
 }
 
-// Removed is the response to removing a member. It describes the member as it was before the removal.
-type Removed struct {
+// RemoveMemberResponse is the response to removing a member. It describes the member as it was before the removal.
+type RemoveMemberResponse struct {
 	State string `json:"state"` // always "removed"
 	MemberRef
 	Role    *string `json:"role"`

@@ -42,8 +42,8 @@ type Leader struct {
 	HeldFor   Milliseconds      `json:"held_ms"`
 	ExpiresIn Milliseconds      `json:"expires_in_ms"`
 	Metadata  map[string]string `json:"metadata"`
-	Provenance
-	Ended string `json:"ended,omitzero"` // see [Holder]
+	GrantInfo
+	EndReason string `json:"end_reason,omitzero"` // see [Holder]
 }
 
 // Candidate is a candidate that is waiting to become the leader.
@@ -55,8 +55,8 @@ type Candidate struct {
 	ViaNode  string            `json:"via_node"`
 }
 
-// Leading is the response to /health/leader/NAME on the sidecar through which the leader campaigned.
-type Leading struct {
+// LeaderHealthResponse is the response to /health/leader/NAME on the sidecar through which the leader campaigned.
+type LeaderHealthResponse struct {
 	Name     string       `json:"name"`
 	Leading  bool         `json:"leading"` // always true
 	Token    uint64       `json:"token"`

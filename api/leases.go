@@ -6,7 +6,7 @@ type LeaseGrant struct {
 	Owner    string       `json:"owner"`
 	TTL      Milliseconds `json:"ttl_ms"`
 	ValidFor Milliseconds `json:"valid_for_ms"`
-	Places
+	Claims
 }
 
 // Lease is the state of a lease. It has no valid_for_ms, because a read does not renew the lease.
@@ -17,31 +17,31 @@ type Lease struct {
 	TTL       Milliseconds      `json:"ttl_ms"`
 	ExpiresIn Milliseconds      `json:"expires_in_ms"`
 	Metadata  map[string]string `json:"metadata"`
-	Places
+	Claims
 }
 
-// LeaseReleased is the response to releasing a lease.
-type LeaseReleased struct {
+// LeaseReleaseResponse is the response to releasing a lease.
+type LeaseReleaseResponse struct {
 	Lease string `json:"lease"`
 	State string `json:"state"` // always "released"
 }
 
-// Places lists a lease's claims: the resources that it holds or is waiting for. It is embedded in [Lease] and
+// Claims lists a lease's claims: the resources that it holds or is waiting for. It is embedded in [Lease] and
 // [LeaseGrant].
-type Places struct {
-	Locks     []Held  `json:"locks"`
-	Elections []Held  `json:"elections"`
-	Waits     []Waits `json:"waits"`
+type Claims struct {
+	Locks     []HeldClaim    `json:"locks"`
+	Elections []HeldClaim    `json:"elections"`
+	Waiting   []PendingClaim `json:"waiting"`
 }
 
-// Held is a resource that a lease holds.
-type Held struct {
+// HeldClaim is a resource that a lease holds.
+type HeldClaim struct {
 	Name  string `json:"name"`
 	Token uint64 `json:"token"`
 }
 
-// Waits is a resource that a lease is waiting for.
-type Waits struct {
+// PendingClaim is a resource that a lease is waiting for.
+type PendingClaim struct {
 	Kind     string `json:"kind"` // lock, election
 	Name     string `json:"name"`
 	Position int    `json:"position,omitzero"` // 1-based queue position; set only in responses to GET
@@ -53,7 +53,7 @@ type ClientList struct {
 	Clients    []ConnectedClient `json:"clients"`
 	Total      int               `json:"total"`
 	InJeopardy int               `json:"in_jeopardy"`
-	Lost       []Loss            `json:"lost"`
+	Lost       []LostGrant       `json:"lost"`
 }
 
 // ConnectedClient is a client with a hold or a waiting request.
@@ -71,14 +71,14 @@ type ConnectedClient struct {
 	Reason   *string       `json:"reason"` // error code of the last renewal, if it failed
 }
 
-// Loss describes a lost hold.
-type Loss struct {
+// LostGrant describes a lost hold.
+type LostGrant struct {
 	Kind       string       `json:"kind"` // lock, election
 	Name       string       `json:"name"`
 	Owner      string       `json:"owner"`
 	Token      uint64       `json:"token"`
 	Reason     string       `json:"reason"`
-	Why        *string      `json:"why"`         // message of a forced release, or why the lease was not renewed
-	NotRenewed *string      `json:"not_renewed"` // error code of the last renewal, if it failed
+	Message    *string      `json:"message"`     // message of a forced release, or why the lease was not renewed
+	RenewError *string      `json:"renew_error"` // error code of the last renewal, if it failed
 	LostAgo    Milliseconds `json:"lost_ago_ms"`
 }

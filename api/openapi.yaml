@@ -1,213 +1,293 @@
+# The contract of the sidelock HTTP API. After a change, regenerate docs/reference/http-api.md:
+#
+#   go test ./tools/apiref -update
 openapi: 3.1.0
 info:
   title: sidelock
   version: '1'
-  summary: Locks, leases and leader election from a sidecar.
+  summary: The HTTP API of sidelock, a sidecar for distributed locks, leases and leader election.
   license: {name: Apache-2.0, identifier: Apache-2.0}
   description: |
-    Answers are JSON, UTF-8, snake_case. Durations come in as strings (`15s`, `500ms`, `1m30s`) and go out as integer milliseconds in
-    fields that end in `_ms`. Tokens and indexes are integers below 2^53.
+    ### Requests
 
-    A parameter may stand in the query string, in a form body (`curl -d ttl=15s`; `metadata.KEY=VALUE`) or in a JSON body, on any
-    method, under the same name. It may be given once: a parameter given twice, an unknown one, a wrong case, `null`, trailing data or
-    invalid UTF-8 is answered 400, naming the offender. `lease` may also come as the header `Sidelock-Lease`. This description shows
-    the query string for reads and the body for everything else.
+    You can pass a parameter in the query string, in a form body (`curl -d ttl=15s`) or in a JSON body. Its name
+    is the same in all three, and all three work with every method. This specification shows the query string for
+    reads and the body for all other requests. You can also send `lease` in the `Sidelock-Lease` header.
 
-    Answers grow with later releases: ignore fields and events that you do not know, and expect further values where the list is called
-    `x-extensible-enum`. `GET /` lists the calls and parameters that a sidecar knows.
+    Durations are strings with a unit, such as `500ms`, `15s` or `1m30s`. In a form or query string, write metadata
+    as `metadata.KEY=VALUE`.
 
-    Errors are problem documents (RFC 9457). `retryable` says whether the same call may succeed later. 503 means that nothing
-    happened; 504 `outcome_unknown` means that it may have happened: repeat the call with the same lease. A lease is lost only on 409
-    `not_holder` and 410; on any other error try again until `valid_for_ms` has run out, then stop working.
+    Parsing is strict. The sidecar responds with 400, and identifies the cause, if a parameter is unknown, appears
+    more than once, has the wrong case or is `null`, or if the request contains trailing data or invalid UTF-8.
 
-    Where a sidecar has API keys (`--api-access-file`), a call needs one, as `Authorization: Bearer KEY`. `security` lists the verbs of which
-    it must have one; it must also reach the name that the call is about. Without keys nothing is needed, and what takes `admin` is to be
-    had on the administrators' socket alone.
+    ### Responses
 
-    A lock is granted when the number of holders, the new one included, is within its own limit and every holder's, and nobody is
-    before it in the queue.
+    Responses are UTF-8 JSON with snake_case field names. Durations are integers in milliseconds, in fields whose
+    names end in `_ms`. Fencing tokens and indexes are integers below 2^53, so JavaScript represents them exactly.
+
+    Future releases may add fields and events, and clients must ignore those that they do not recognize. Future
+    releases may also add values to any list of known values (`x-extensible-enum` in the OpenAPI file). `GET /`
+    lists the endpoints and parameters that a particular sidecar supports.
+
+    ### Error handling
+
+    Errors are problem documents (RFC 9457) with a machine-readable `code`. The `retryable` field reports whether
+    the same request may succeed later.
+
+    - 503 means that the request was not applied.
+    - 504 `outcome_unknown` means that the request may have been applied. Retry it with the same lease ID.
+    - A renewal that fails with 409 `not_holder` or with 410 means that the lock is lost. After any other error,
+      keep retrying until `valid_for_ms` has elapsed, and then stop the work that the lock protects.
+
+    ### Authentication
+
+    If the sidecar has an auth file (`--api-auth-file`), send an API key in the header `Authorization: Bearer KEY`.
+    The key must have the permission (verb) that the endpoint requires, and its prefixes must cover the name of the
+    lock or election. Without an auth file, no key is needed, and endpoints that require `admin` are available only
+    on the admin socket, `admin.sock` in the data directory. See [Security](../docs/operations/security.md).
 servers:
   - url: http://localhost:5625
+    description: The default address of the local sidecar.
+tags:
+  - name: Locks
+    description: >-
+      A lock can be exclusive, shared, or a semaphore with a limit on its holders. A request is granted when no earlier
+      request is ahead of it in the queue, and the number of holders, including the new one, is within the request's
+      own limit and the limit of every current holder. Each grant carries a
+      [fencing token](../docs/concepts/fencing.md).
+  - name: Values
+    description: >-
+      A lock can store a value of up to 32 KiB, such as a checkpoint. The value persists after the lock is released, so
+      the next holder can continue where the previous one stopped.
+  - name: Leases
+    description: >-
+      Every grant belongs to a lease, which expires unless it is renewed within its time to live (TTL). Acquiring a lock
+      or campaigning creates a lease implicitly. Create an explicit lease to renew many locks with one request.
+  - name: Elections
+    description: >-
+      An election is an exclusive lock whose holder, the leader, publishes a value such as its address. The other
+      candidates are standbys and wait in a queue. Locks and elections have separate namespaces. See the
+      [leader election guide](../docs/guides/leader-election.md).
+  - name: Streams and clients
+    description: >-
+      These endpoints multiplex requests over one connection, watch for changes, and list the clients that are connected
+      to a sidecar.
+  - name: Cluster management
+    description: >-
+      These endpoints report the status of the cluster and change its limits and
+      [membership](../docs/operations/cluster-membership.md).
+  - name: Health and metrics
+    description: >-
+      These endpoints are for orchestrators, load balancers and [monitoring](../docs/operations/monitoring.md). They are
+      also served on `--ops-addr`.
+  - name: Discovery and web UI
+    description: These endpoints describe the API and serve the [web UI](../docs/operations/web-ui.md).
+  - name: Consul compatibility
+    description: >-
+      sidelock implements the part of the Consul HTTP API that lock clients use. These endpoints follow Consul's
+      conventions and return errors as plain text. `--disable-consul-api` turns them off. See
+      [Existing clients](../docs/guides/existing-clients.md).
+# The meaning of each value of Problem.code. The responses under components assign the codes to HTTP statuses.
+x-error-codes:
+  invalid_request: The request is malformed, or a parameter is unknown, duplicated or invalid.
+  invalid_name: A name, prefix or page cursor is invalid.
+  invalid_ttl: The TTL is not a duration, or is outside the range that the cluster allows.
+  invalid_wait: The `wait` parameter is not a duration, or is out of range.
+  invalid_lease: The lease ID is missing or malformed.
+  invalid_limit: The holder limit is invalid.
+  invalid_mode: The `mode` parameter is invalid.
+  invalid_owner: The owner is empty, too long or not printable.
+  invalid_round: A round parameter is invalid, or the request is not for a single exclusive lock.
+  invalid_metadata: The metadata is malformed or too large.
+  invalid_value: The value is missing, malformed or too large.
+  invalid_token: The fencing token is not an integer in the valid range.
+  invalid_message: The message of a forced release is missing or invalid.
+  invalid_consistency: The endpoint does not support the requested consistency level.
+  unauthenticated: The request has no valid API key.
+  forbidden: The API key does not have the required verb or prefix, or the operation is only for administrators.
+  host_not_allowed: The `Host` header is not `localhost`, an IP address, or a name listed in `--allow-host`.
+  cross_origin: A browser sent the request on behalf of a page from another origin.
+  not_found: The path does not exist.
+  no_value: No value has been written under this name, or it was deleted.
+  no_such_member: No member has this ID. It may have been removed already.
+  method_not_allowed: The `Allow` header lists the methods that the path supports.
+  not_holder: The lease is active but does not hold this lock or election. Stop the work that relied on it.
+  token_required: The lease is explicit, so the request must identify the grant with `token`.
+  round_done: The round has already completed successfully.
+  round_failed: The round failed or its holder was lost, and it has no attempts left.
+  not_a_member: The node is a proxy, not a member. To remove it, stop it.
+  last_voter: The member is the last voter, and removing it would destroy the cluster.
+  would_lose_quorum: The remaining healthy voters would not form a quorum.
+  lease_ended: Stop the work that relied on the lease. To acquire again, use a new lease ID.
+  stale_token: No current holder has this fencing token.
+  version_mismatch: The value has a different version than the request specified. Read it again before retrying.
+  body_too_large: The body exceeds 64 KiB, or 196 KiB for a request that writes a value.
+  unsupported_media_type: The body must be `application/x-www-form-urlencoded` or `application/json`, in UTF-8.
+  lease_mismatch: >-
+    The lease was created with different parameters or for another name, or it cannot be used for this request. An
+    explicit lease that already has 256 names also causes this error.
+  lock_held: The lock is held, or an earlier request is queued for it. Retry later, or pass `wait` to queue.
+  wait_timeout: The `wait` period elapsed, and the request was removed from the queue.
+  too_many_waiters: The queue of this lock or election is full.
+  too_many_leases: The cluster has reached a limit on its leases or on the size of its state.
+  quota_exceeded: The API key has reached its quota.
+  value_quota_exceeded: Values have used up their share of the state. Locks can still be acquired.
+  too_many_requests: The sidecar has reached its total or per-caller limit on requests and streams.
+  overloaded: The sidecar or the cluster is shedding load.
+  internal: An unexpected error occurred. The sidecar's log has the details.
+  no_leader: The cluster has no Raft leader, or this sidecar cannot reach it.
+  no_quorum: The Raft leader could not reach a quorum.
+  not_ready: The sidecar has not joined the cluster or caught up yet, or it has no replica for a local read.
+  draining: The sidecar is shutting down and does not accept new work. Try another sidecar.
+  not_leader: Another candidate is the leader, there is no leader, or the sidecar cannot confirm leadership.
+  outcome_unknown: The sidecar could not determine whether the request was applied.
 paths:
-  /v1/locks:
-    get:
-      operationId: lock_list
-      summary: List locks
-      description: >-
-        The locks that are held or waited for, sorted by name. `next` continues: give it as `after`.
-      parameters:
-        - $ref: '#/components/parameters/prefix'
-        - $ref: '#/components/parameters/after'
-        - $ref: '#/components/parameters/all'
-        - $ref: '#/components/parameters/page'
-        - $ref: '#/components/parameters/consistency'
-      security: [{apiKey: [read]}, {}]
-      responses:
-        '200':
-          description: A page of locks.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/LockList'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-    post:
-      operationId: locks_acquire
-      summary: Acquire several locks at once
-      description: >-
-        All or none. The locks have one lease and one token. A renewal or release with any of their names renews or releases all.
-        A request that waits holds nothing, so such requests never deadlock.
-      parameters:
-        - $ref: '#/components/parameters/leaseHeader'
-      requestBody:
-        content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/AcquireTogether'}}
-          application/json: {schema: {$ref: '#/components/schemas/AcquireTogether'}}
-      security: [{apiKey: [write]}, {}]
-      responses:
-        '200':
-          description: This lease held it already; it has been renewed.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/LockGrant'}}
-        '201':
-          description: Granted.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/LockGrant'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '423': {$ref: '#/components/responses/Held'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
   /v1/locks/{name}:
-    parameters: [{$ref: '#/components/parameters/name'}]
+    parameters:
+      - $ref: '#/components/parameters/name'
     post:
       operationId: lock_acquire
+      tags: [Locks]
       summary: Acquire a lock
       description: >-
-        Safe to repeat with the same `lease`. With `wait` the request stands in line, first come, first served, and leaves the
-        line when the client hangs up.
+        Acquires a lock and returns its lease ID and fencing token. The request is idempotent if you supply your own
+        `lease`. By default, it fails immediately if the lock is unavailable. With `wait`, it joins a first-come,
+        first-served queue, and it leaves the queue if the client disconnects.
       parameters:
         - $ref: '#/components/parameters/leaseHeader'
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/Acquire'}}
-          application/json: {schema: {$ref: '#/components/schemas/Acquire'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/AcquireRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/AcquireRequest'}
+            example: {owner: web-0, ttl: 60s, wait: 30s}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: This lease held it already; it has been renewed.
+          description: The lease already held the lock and has been renewed.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/LockGrant'}}
         '201':
-          description: Granted.
+          description: The lock was granted.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/LockGrant'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LockGrant'}
+              example:
+                name: nightly
+                state: held
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                owner: web-0
+                token: 1763846400000041
+                limit: 1
+                ttl_ms: 60000
+                valid_for_ms: 59870
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '409': {$ref: '#/components/responses/RoundOver'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '423': {$ref: '#/components/responses/Held'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/RoundFinished'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '423': {$ref: '#/components/responses/Locked'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
     put:
       operationId: lock_renew
-      summary: Renew the lease that holds a lock
+      tags: [Locks]
+      summary: Renew a lock
+      description: Renews the lease that holds the lock. Send this request three times per TTL.
       parameters:
         - $ref: '#/components/parameters/leaseHeader'
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/Renew'}}
-          application/json: {schema: {$ref: '#/components/schemas/Renew'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/RenewRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/RenewRequest'}
+            example: {lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: Renewed.
+          description: The lease was renewed.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/LockGrant'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LockGrant'}
+              example:
+                name: nightly
+                state: held
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                owner: web-0
+                token: 1763846400000041
+                limit: 1
+                ttl_ms: 60000
+                valid_for_ms: 59870
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '409': {$ref: '#/components/responses/NotHolder'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
     delete:
       operationId: lock_release
+      tags: [Locks]
       summary: Release a lock
       description: >-
-        A repeat is 200 again; after expiry it is 410.
+        Releases the lock. The request is idempotent: repeating it returns 200 again. If the lease expired before the
+        release, the response is 410.
       parameters:
         - $ref: '#/components/parameters/leaseHeader'
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/Release'}}
-          application/json: {schema: {$ref: '#/components/schemas/Release'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ReleaseRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/ReleaseRequest'}
+            example: {lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: Released.
+          description: The lock was released.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Released'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/ReleaseResponse'}
+              example: {name: nightly, state: released}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '409': {$ref: '#/components/responses/NotHolder'}
-        '410': {$ref: '#/components/responses/Ended'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
         '412': {$ref: '#/components/responses/StaleToken'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
     get:
       operationId: lock_get
-      summary: Who holds a lock, who waits
+      tags: [Locks]
+      summary: Get a lock
       description: >-
-        A name nobody uses is free.
+        Returns the holders and the queue of a lock. A lock that has never been used is reported as free. With `index`
+        and `wait`, the request is a blocking query that returns when the lock changes.
       parameters:
         - $ref: '#/components/parameters/consistency'
         - $ref: '#/components/parameters/index'
@@ -215,28 +295,47 @@ paths:
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: The lock.
+          description: The state of the lock.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
             Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Lock'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/Lock'}
+              example:
+                name: nightly
+                state: held
+                limit: 1
+                holders:
+                  - owner: web-0
+                    token: 1763846400000041
+                    limit: 1
+                    held_ms: 5000
+                    expires_in_ms: 55000
+                    metadata: {}
+                    granted_at: '2026-12-22T02:00:00Z'
+                    last_renewed_ago_ms: 5000
+                    via_node: n1
+                queue: [{owner: web-1, limit: 1, waited_ms: 1200}]
+                index: 8
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/locks/{name}/holders/{token}:
-    parameters: [{$ref: '#/components/parameters/name'}, {$ref: '#/components/parameters/token'}]
+    parameters:
+      - $ref: '#/components/parameters/name'
+      - $ref: '#/components/parameters/token'
     get:
       operationId: lock_holder
-      summary: The holder of a lock with this fencing token
-      description: >-
-        412 if no present holder has it.
+      tags: [Locks]
+      summary: Check a fencing token
+      description: Returns the current holder that has this fencing token, or 412 if the token is stale.
       parameters:
         - $ref: '#/components/parameters/consistency'
       security: [{apiKey: [read]}, {}]
@@ -248,199 +347,362 @@ paths:
             Sidelock-Node: {$ref: '#/components/headers/Node'}
             Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/HolderDetail'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/HolderDetail'}
+              example:
+                owner: web-0
+                token: 1763846400000041
+                limit: 1
+                held_ms: 5000
+                expires_in_ms: 55000
+                metadata: {}
+                granted_at: '2026-12-22T02:00:00Z'
+                last_renewed_ago_ms: 5000
+                via_node: n1
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '412': {$ref: '#/components/responses/StaleToken'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
     delete:
       operationId: lock_force_release
-      summary: Take a lock from its holder
+      tags: [Locks]
+      summary: Force-release a lock
       description: >-
-        For administrators. The holder is told at once.
+        Revokes the grant that has this fencing token, without requiring its lease ID. The holder is notified
+        immediately. The lock becomes available when the holder releases it, or after `free_in_ms` at the latest.
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceRelease'}}
-          application/json: {schema: {$ref: '#/components/schemas/ForceRelease'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceReleaseRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/ForceReleaseRequest'}
+            example: {message: the job is stuck}
       security: [{apiKey: [admin]}, {}]
       responses:
         '200':
-          description: Ended.
+          description: The grant was revoked.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Forced'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/ForceReleaseResponse'}
+              example: {name: nightly, state: force_released, owner: web-0, token: 1763846400000041, free_in_ms: 55000}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '412': {$ref: '#/components/responses/StaleToken'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /v1/locks/{name}/hold:
-    parameters: [{$ref: '#/components/parameters/name'}]
+    parameters:
+      - $ref: '#/components/parameters/name'
     post:
       operationId: lock_hold
-      summary: Hold a lock for as long as the connection lasts
+      tags: [Locks]
+      summary: Hold a lock
       description: >-
-        The sidecar renews while the connection is open and releases when the client closes it. If the stream ends without `lost`, nothing was released: the same call with the same `lease` goes on. `wait` is without limit by default.
+        Acquires a lock and keeps it for as long as the connection is open. The sidecar renews the lease, and releases
+        the lock when the client closes the connection. If the stream is interrupted without a `lost` event, the lock
+        was not released: repeat the request with the same `lease` to resume the hold. Unlike a plain acquire, a hold
+        waits indefinitely unless you set `wait`.
       parameters:
         - $ref: '#/components/parameters/leaseHeader'
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/Acquire'}}
-          application/json: {schema: {$ref: '#/components/schemas/Acquire'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/AcquireRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/AcquireRequest'}
+            example: {owner: web-0, ttl: 5s}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: A stream. Each line, or the data of each server-sent event, is one object of this kind.
+          description: A stream of events. Each line, or the data of each server-sent event, is one JSON object.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/x-ndjson: {schema: {$ref: '#/components/schemas/LockHoldEvent'}}
+            application/x-ndjson:
+              schema: {$ref: '#/components/schemas/LockHoldEvent'}
+              examples:
+                held:
+                  value:
+                    event: held
+                    lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                    token: 1763846400000041
+                    ttl_ms: 5000
+                    at_ms: 10
+                    valid_for_ms: 4960
+                keepalive: {value: {event: keepalive, at_ms: 1680, valid_for_ms: 4950}}
+                lost: {value: {event: lost, reason: force_released, message: the job is stuck}}
             text/event-stream: {schema: {$ref: '#/components/schemas/LockHoldEvent'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '409': {$ref: '#/components/responses/RoundOver'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '423': {$ref: '#/components/responses/Held'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/RoundFinished'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '423': {$ref: '#/components/responses/Locked'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /v1/locks/{name}/history:
-    parameters: [{$ref: '#/components/parameters/name'}]
+    parameters:
+      - $ref: '#/components/parameters/name'
     get:
       operationId: lock_history
-      summary: Who held a lock, and why they lost it
+      tags: [Locks]
+      summary: Get the history of a lock
       description: >-
-        The last 32 events, and apart from them the last 32 that were no plain grants and releases; oldest first.
+        Shows who held the lock and how each grant was released or lost. The response has the last 32 events and, in a
+        separate list, the last 32 abnormal events, such as expirations.
       parameters:
         - $ref: '#/components/parameters/consistency'
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: What happened.
+          description: The history of the lock.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
             Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/History'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/History'}
+              example:
+                name: nightly
+                events:
+                  - event: granted
+                    owner: web-0
+                    token: 1763846400000041
+                    at: '2026-12-22T02:00:00Z'
+                    ago_ms: 90000
+                    via_node: n1
+                    waited_ms: 0
+                  - event: expired
+                    owner: web-0
+                    token: 1763846400000041
+                    at: '2026-12-22T02:01:00Z'
+                    ago_ms: 30000
+                    via_node: n1
+                    waited_ms: 0
+                    held_ms: 60000
+                    last_renewed_ago_ms: 60000
+                abnormal_events:
+                  - event: expired
+                    owner: web-0
+                    token: 1763846400000041
+                    at: '2026-12-22T02:01:00Z'
+                    ago_ms: 30000
+                    via_node: n1
+                    waited_ms: 0
+                    held_ms: 60000
+                    last_renewed_ago_ms: 60000
+                index: 9
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-  /v1/values:
+  /v1/locks:
     get:
-      operationId: value_list
-      summary: List values
+      operationId: lock_list
+      tags: [Locks]
+      summary: List locks
       description: >-
-        The locks that have a value, with their values, sorted by name. `next` continues: give it as `after`.
+        Returns the locks that have holders or waiters, sorted by name. To get the next page, pass the `next` field of
+        the response as `after`.
       parameters:
         - $ref: '#/components/parameters/prefix'
         - $ref: '#/components/parameters/after'
-        - $ref: '#/components/parameters/page'
+        - $ref: '#/components/parameters/all'
+        - $ref: '#/components/parameters/pageSize'
         - $ref: '#/components/parameters/consistency'
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: A page of values.
+          description: A page of locks.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
             Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/ValueList'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LockList'}
+              example:
+                locks:
+                  - name: nightly
+                    state: held
+                    limit: 1
+                    holders:
+                      - owner: web-0
+                        token: 1763846400000041
+                        limit: 1
+                        held_ms: 5000
+                        expires_in_ms: 55000
+                        metadata: {}
+                        granted_at: '2026-12-22T02:00:00Z'
+                        last_renewed_ago_ms: 5000
+                        via_node: n1
+                    holder_count: 1
+                    queue_length: 0
+                    index: 8
+                next: null
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
+    post:
+      operationId: locks_acquire
+      tags: [Locks]
+      summary: Acquire multiple locks
+      description: >-
+        Acquires up to 16 exclusive locks atomically: either all are granted or none is. The locks share one lease and
+        one fencing token, so renewing or releasing any of them renews or releases all of them. A waiting request holds
+        none of its locks, so these requests cannot deadlock with each other.
+      parameters:
+        - $ref: '#/components/parameters/leaseHeader'
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/AcquireMultipleRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/AcquireMultipleRequest'}
+            example: {names: [accounts-17, accounts-42], owner: web-0, ttl: 60s}
+      security: [{apiKey: [write]}, {}]
+      responses:
+        '200':
+          description: The lease already held the locks and has been renewed.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/LockGrant'}}
+        '201':
+          description: The locks were granted.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/LockGrant'}
+              example:
+                name: accounts-17
+                names: [accounts-17, accounts-42]
+                state: held
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                owner: web-0
+                token: 1763846400000041
+                limit: 1
+                ttl_ms: 60000
+                valid_for_ms: 59870
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '423': {$ref: '#/components/responses/Locked'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /v1/values/{name}:
-    parameters: [{$ref: '#/components/parameters/name'}]
+    parameters:
+      - $ref: '#/components/parameters/name'
     put:
       operationId: value_put
-      summary: Write the value of a lock
+      tags: [Values]
+      summary: Write a value
       description: >-
-        The value stays when the lock is released, so that the next holder can go on. With `token` the write counts only while this
-        very grant holds the lock, or leads the election of that name. A body may have 200,704 bytes.
+        Writes the value of a lock. With `token`, the write succeeds only while that grant holds the lock or leads the
+        election of the same name. With `version`, the write is a compare-and-swap. The request body can be up to
+        200,704 bytes (196 KiB), which allows for JSON escapes.
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/StoreValue'}}
-          application/json: {schema: {$ref: '#/components/schemas/StoreValue'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/PutValueRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/PutValueRequest'}
+            example: {value: row 4, token: 1763846400000041}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: Written.
+          description: The value was written.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/ValueStored'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/PutValueResponse'}
+              example: {name: import, state: stored, version: 1763846400000042, size: 5}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '412': {$ref: '#/components/responses/NotWritten'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '412': {$ref: '#/components/responses/PreconditionFailed'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
     delete:
       operationId: value_delete
-      summary: Delete the value of a lock
+      tags: [Values]
+      summary: Delete a value
       description: >-
-        Under the same conditions as a write. It is no error if there is no value.
+        Deletes the value of a lock. `token` and `version` make the deletion conditional, as they do for a write.
+        Deleting a value that does not exist is not an error.
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/DeleteValue'}}
-          application/json: {schema: {$ref: '#/components/schemas/DeleteValue'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/DeleteValueRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/DeleteValueRequest'}
+            example: {token: 1763846400000041}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: Deleted.
+          description: The value was deleted, or did not exist.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/ValueDeleted'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/DeleteValueResponse'}
+              example: {name: import, state: deleted, version: 1763846400000043}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '412': {$ref: '#/components/responses/NotWritten'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '412': {$ref: '#/components/responses/PreconditionFailed'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
     get:
       operationId: value_get
-      summary: The value of a lock
+      tags: [Values]
+      summary: Get a value
       description: >-
-        With `version` and `wait` it waits for another version; only writes and deletions of the value count.
+        Returns the value of a lock. With `version` and `wait`, the request is a blocking query that returns when the
+        value is written or deleted. Changes to the lock's holders or queue do not interrupt the wait.
       parameters:
         - $ref: '#/components/parameters/consistency'
         - $ref: '#/components/parameters/version'
@@ -455,141 +717,535 @@ paths:
             Sidelock-Node: {$ref: '#/components/headers/Node'}
             Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Value'}}
-            application/octet-stream: {schema: {type: string, description: 'The bytes of the value, with `raw`.'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/Value'}
+              example:
+                name: import
+                value: row 4
+                version: 1763846400000042
+                size: 5
+                written_at: '2026-12-22T02:00:00Z'
+                holders: []
+            application/octet-stream: {schema: {type: string, description: 'The bytes of the value, if `raw` is set.'}}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NoValue'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/values:
+    get:
+      operationId: value_list
+      tags: [Values]
+      summary: List values
+      description: >-
+        Returns the locks that have a value, together with their values, sorted by name. To get the next page, pass the
+        `next` field of the response as `after`.
+      parameters:
+        - $ref: '#/components/parameters/prefix'
+        - $ref: '#/components/parameters/after'
+        - $ref: '#/components/parameters/pageSize'
+        - $ref: '#/components/parameters/consistency'
+      security: [{apiKey: [read]}, {}]
+      responses:
+        '200':
+          description: A page of values.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ValueList'}
+              example:
+                values:
+                  - name: import
+                    value: row 4
+                    version: 1763846400000042
+                    size: 5
+                    written_at: '2026-12-22T02:00:00Z'
+                    holders: []
+                next: null
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/leases:
     post:
       operationId: lease_create
-      summary: Make an explicit lease
+      tags: [Leases]
+      summary: Create a lease
       description: >-
-        It may hold and wait for up to 256 names, and is its caller's to renew.
+        Creates an explicit lease, which can hold or wait for up to 256 locks and elections. To use it, pass its ID as
+        `lease` when you acquire a lock or campaign. The caller is responsible for renewing it.
       parameters:
         - $ref: '#/components/parameters/leaseHeader'
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/CreateLease'}}
-          application/json: {schema: {$ref: '#/components/schemas/CreateLease'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/CreateLeaseRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/CreateLeaseRequest'}
+            example: {owner: batch, ttl: 60s}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: This lease was there already; it has been renewed.
+          description: The lease already existed and has been renewed.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/LeaseGrant'}}
         '201':
-          description: Made.
+          description: The lease was created.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/LeaseGrant'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LeaseGrant'}
+              example:
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                owner: batch
+                ttl_ms: 60000
+                valid_for_ms: 59870
+                locks: []
+                elections: []
+                waiting: []
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /v1/leases/{id}:
-    parameters: [{$ref: '#/components/parameters/id'}]
+    parameters:
+      - $ref: '#/components/parameters/id'
     put:
       operationId: lease_renew
+      tags: [Leases]
       summary: Renew a lease
-      description: >-
-        Says all that the lease holds and waits for.
+      description: Renews the lease, and returns the locks and elections that it holds or is waiting for.
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: Renewed.
+          description: The lease was renewed.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/LeaseGrant'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LeaseGrant'}
+              example:
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                owner: batch
+                ttl_ms: 60000
+                valid_for_ms: 59870
+                locks: [{name: disk-a, token: 1763846400000041}]
+                elections: []
+                waiting: [{kind: lock, name: disk-b}]
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
     delete:
       operationId: lease_release
+      tags: [Leases]
       summary: Release a lease
-      description: >-
-        Releases everything that it holds.
+      description: Releases the lease and everything that it holds.
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: Released.
+          description: The lease was released.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/LeaseReleased'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LeaseReleaseResponse'}
+              example: {lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP, state: released}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
     get:
       operationId: lease_get
-      summary: What a lease is
+      tags: [Leases]
+      summary: Get a lease
+      description: Returns the state of a lease without renewing it.
       parameters:
         - $ref: '#/components/parameters/consistency'
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: The lease.
+          description: The state of the lease.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
             Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Lease'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/Lease'}
+              example:
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                explicit: true
+                owner: batch
+                ttl_ms: 60000
+                expires_in_ms: 55000
+                metadata: {}
+                locks: [{name: disk-a, token: 1763846400000041}]
+                elections: []
+                waiting: []
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/elections/{name}:
+    parameters:
+      - $ref: '#/components/parameters/name'
+    post:
+      operationId: election_campaign
+      tags: [Elections]
+      summary: Campaign in an election
+      description: >-
+        Registers a candidate and responds without waiting. The candidate is either the leader or a standby with a
+        position in the queue. A standby stays in the queue for as long as its lease is renewed.
+      parameters:
+        - $ref: '#/components/parameters/leaseHeader'
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/CampaignRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/CampaignRequest'}
+            example: {owner: web-0, value: '10.0.0.1:8080'}
+      security: [{apiKey: [write]}, {}]
+      responses:
+        '200':
+          description: The lease was already a candidate and has been renewed.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/Candidacy'}}
+        '201':
+          description: The candidate was registered.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Candidacy'}
+              example:
+                name: scheduler
+                state: leading
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                owner: web-0
+                value: '10.0.0.1:8080'
+                token: 1763846400000041
+                ttl_ms: 15000
+                valid_for_ms: 14950
+                position: 0
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '423': {$ref: '#/components/responses/Locked'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    put:
+      operationId: election_renew
+      tags: [Elections]
+      summary: Renew a candidacy
+      description: >-
+        Renews the lease of a leader or standby, and optionally changes its value. Send this request three times per
+        TTL. With `wait`, the sidecar keeps the lease alive and responds when the candidate becomes the leader, the
+        candidacy is over, or the wait elapses. A leader receives the response after a third of its TTL at the latest.
+        If a longer value would exceed a cluster limit, the request fails with 429 and does not renew the lease, so
+        retry it without `value`.
+      parameters:
+        - $ref: '#/components/parameters/leaseHeader'
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/RenewCandidacyRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/RenewCandidacyRequest'}
+            example: {lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP}
+      security: [{apiKey: [write]}, {}]
+      responses:
+        '200':
+          description: The lease was renewed.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Candidacy'}
+              example:
+                name: scheduler
+                state: leading
+                lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                owner: web-0
+                value: '10.0.0.1:8080'
+                token: 1763846400000041
+                ttl_ms: 15000
+                valid_for_ms: 14950
+                position: 0
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/NotHolder'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    delete:
+      operationId: election_release
+      tags: [Elections]
+      summary: Resign from an election
+      description: Gives up leadership, or removes a standby from the queue.
+      parameters:
+        - $ref: '#/components/parameters/leaseHeader'
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ReleaseRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/ReleaseRequest'}
+            example: {lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP}
+      security: [{apiKey: [write]}, {}]
+      responses:
+        '200':
+          description: The candidate resigned.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ReleaseResponse'}
+              example: {name: scheduler, state: released}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/NotHolder'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '412': {$ref: '#/components/responses/StaleToken'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+    get:
+      operationId: election_get
+      tags: [Elections]
+      summary: Get an election
+      description: >-
+        Returns the leader and the standbys. With `index` and `wait`, the request is a blocking query that returns when
+        the election changes.
+      parameters:
+        - $ref: '#/components/parameters/consistency'
+        - $ref: '#/components/parameters/index'
+        - $ref: '#/components/parameters/wait'
+      security: [{apiKey: [read]}, {}]
+      responses:
+        '200':
+          description: The state of the election.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Election'}
+              example:
+                name: scheduler
+                leader:
+                  owner: web-0
+                  value: '10.0.0.1:8080'
+                  token: 1763846400000041
+                  held_ms: 5000
+                  expires_in_ms: 10000
+                  metadata: {}
+                  granted_at: '2026-12-22T02:00:00Z'
+                  last_renewed_ago_ms: 5000
+                  via_node: n1
+                candidates: [{owner: web-1, value: '10.0.0.2:8080', waited_ms: 1200, metadata: {}, via_node: n2}]
+                index: 31
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/elections/{name}/holders/{token}:
+    parameters:
+      - $ref: '#/components/parameters/name'
+      - $ref: '#/components/parameters/token'
+    delete:
+      operationId: election_force_release
+      tags: [Elections]
+      summary: Force a leader to resign
+      description: >-
+        Revokes the leadership that has this fencing token, without requiring its lease ID. The leader is notified
+        immediately. The next candidate takes over when the former leader resigns, or after `free_in_ms` at the latest.
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceReleaseRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/ForceReleaseRequest'}
+            example: {message: the leader is stuck}
+      security: [{apiKey: [admin]}, {}]
+      responses:
+        '200':
+          description: The leadership was revoked.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ForceReleaseResponse'}
+              example: {name: scheduler, state: force_released, owner: web-0, token: 1763846400000041, free_in_ms: 10000}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '412': {$ref: '#/components/responses/StaleToken'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /v1/elections/{name}/hold:
+    parameters:
+      - $ref: '#/components/parameters/name'
+    post:
+      operationId: election_hold
+      tags: [Elections]
+      summary: Campaign with a hold
+      description: >-
+        Campaigns for as long as the connection is open. The sidecar renews and releases the lease as it does for a hold
+        on a lock. A standby waits in the queue and receives a `leading` event when it becomes the leader.
+      parameters:
+        - $ref: '#/components/parameters/leaseHeader'
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/CampaignHoldRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/CampaignHoldRequest'}
+            example: {owner: web-0, value: '10.0.0.1:8080', ttl: 5s}
+      security: [{apiKey: [write]}, {}]
+      responses:
+        '200':
+          description: A stream of events. Each line, or the data of each server-sent event, is one JSON object.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/x-ndjson:
+              schema: {$ref: '#/components/schemas/ElectionHoldEvent'}
+              examples:
+                standby: {value: {event: standby, position: 1, lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP}}
+                leading:
+                  value:
+                    event: leading
+                    lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                    token: 1763846400000041
+                    ttl_ms: 5000
+                    at_ms: 900
+                    valid_for_ms: 4960
+            text/event-stream: {schema: {$ref: '#/components/schemas/ElectionHoldEvent'}}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '410': {$ref: '#/components/responses/LeaseEnded'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '422': {$ref: '#/components/responses/LeaseMismatch'}
+        '423': {$ref: '#/components/responses/Locked'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /v1/elections/{name}/history:
+    parameters:
+      - $ref: '#/components/parameters/name'
+    get:
+      operationId: election_history
+      tags: [Elections]
+      summary: Get the history of an election
+      description: >-
+        Shows the past leaders and how each one gave up or lost leadership. The response has the last 32 events and, in
+        a separate list, the last 32 abnormal events, such as expirations.
+      parameters:
+        - $ref: '#/components/parameters/consistency'
+      security: [{apiKey: [read]}, {}]
+      responses:
+        '200':
+          description: The history of the election.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/History'}}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/elections:
     get:
       operationId: election_list
+      tags: [Elections]
       summary: List elections
       description: >-
-        The elections that have candidates, sorted by name. `next` continues: give it as `after`.
+        Returns the elections that have candidates, sorted by name. To get the next page, pass the `next` field of the
+        response as `after`.
       parameters:
         - $ref: '#/components/parameters/prefix'
         - $ref: '#/components/parameters/after'
         - $ref: '#/components/parameters/all'
-        - $ref: '#/components/parameters/page'
+        - $ref: '#/components/parameters/pageSize'
         - $ref: '#/components/parameters/consistency'
       security: [{apiKey: [read]}, {}]
       responses:
@@ -600,586 +1256,554 @@ paths:
             Sidelock-Node: {$ref: '#/components/headers/Node'}
             Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/ElectionList'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/ElectionList'}
+              example:
+                elections:
+                  - name: scheduler
+                    leader:
+                      owner: web-0
+                      value: '10.0.0.1:8080'
+                      token: 1763846400000041
+                      held_ms: 5000
+                      expires_in_ms: 10000
+                      metadata: {}
+                      granted_at: '2026-12-22T02:00:00Z'
+                      last_renewed_ago_ms: 5000
+                      via_node: n1
+                    candidate_count: 1
+                    index: 31
+                next: null
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-  /v1/elections/{name}:
-    parameters: [{$ref: '#/components/parameters/name'}]
-    post:
-      operationId: election_campaign
-      summary: Campaign
-      description: >-
-        Answers at once: leading, or standby with a position. A standby stands in line while its lease lives.
-      parameters:
-        - $ref: '#/components/parameters/leaseHeader'
-      requestBody:
-        content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/Campaign'}}
-          application/json: {schema: {$ref: '#/components/schemas/Campaign'}}
-      security: [{apiKey: [write]}, {}]
-      responses:
-        '200':
-          description: This lease campaigned already; it has been renewed.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/Candidacy'}}
-        '201':
-          description: Campaigning.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/Candidacy'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '423': {$ref: '#/components/responses/Held'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
-    put:
-      operationId: election_renew
-      summary: Renew a candidacy
-      description: >-
-        Every third of the TTL. May change the value. With `wait` it answers when the candidate begins to lead or is over, or then; the
-        sidecar keeps the lease meanwhile. A leader is answered after a third of its TTL at the latest.
-      parameters:
-        - $ref: '#/components/parameters/leaseHeader'
-      requestBody:
-        content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/RenewCandidacy'}}
-          application/json: {schema: {$ref: '#/components/schemas/RenewCandidacy'}}
-      security: [{apiKey: [write]}, {}]
-      responses:
-        '200':
-          description: Renewed.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/Candidacy'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '409': {$ref: '#/components/responses/NotHolder'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
-    delete:
-      operationId: election_release
-      summary: Resign
-      parameters:
-        - $ref: '#/components/parameters/leaseHeader'
-      requestBody:
-        content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/Release'}}
-          application/json: {schema: {$ref: '#/components/schemas/Release'}}
-      security: [{apiKey: [write]}, {}]
-      responses:
-        '200':
-          description: Released.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/Released'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '409': {$ref: '#/components/responses/NotHolder'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '412': {$ref: '#/components/responses/StaleToken'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
-    get:
-      operationId: election_get
-      summary: Who leads, who stands by
-      parameters:
-        - $ref: '#/components/parameters/consistency'
-        - $ref: '#/components/parameters/index'
-        - $ref: '#/components/parameters/wait'
-      security: [{apiKey: [read]}, {}]
-      responses:
-        '200':
-          description: The election.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/Election'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-  /v1/elections/{name}/holders/{token}:
-    parameters: [{$ref: '#/components/parameters/name'}, {$ref: '#/components/parameters/token'}]
-    delete:
-      operationId: election_force_release
-      summary: End the lead of a candidate
-      description: >-
-        For administrators. The holder is told at once.
-      requestBody:
-        content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceRelease'}}
-          application/json: {schema: {$ref: '#/components/schemas/ForceRelease'}}
-      security: [{apiKey: [admin]}, {}]
-      responses:
-        '200':
-          description: Ended.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/Forced'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '412': {$ref: '#/components/responses/StaleToken'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
-  /v1/elections/{name}/hold:
-    parameters: [{$ref: '#/components/parameters/name'}]
-    post:
-      operationId: election_hold
-      summary: Campaign for as long as the connection lasts
-      description: >-
-        As with a lock: a standby stands in line, and leads when its turn comes.
-      parameters:
-        - $ref: '#/components/parameters/leaseHeader'
-      requestBody:
-        content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/CampaignHold'}}
-          application/json: {schema: {$ref: '#/components/schemas/CampaignHold'}}
-      security: [{apiKey: [write]}, {}]
-      responses:
-        '200':
-          description: A stream. Each line, or the data of each server-sent event, is one object of this kind.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-          content:
-            application/x-ndjson: {schema: {$ref: '#/components/schemas/ElectionHoldEvent'}}
-            text/event-stream: {schema: {$ref: '#/components/schemas/ElectionHoldEvent'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '410': {$ref: '#/components/responses/Ended'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '422': {$ref: '#/components/responses/Mismatch'}
-        '423': {$ref: '#/components/responses/Held'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
-  /v1/elections/{name}/history:
-    parameters: [{$ref: '#/components/parameters/name'}]
-    get:
-      operationId: election_history
-      summary: Who led, and why they lost it
-      description: >-
-        The last 32 events, and apart from them the last 32 that were no plain grants and releases; oldest first.
-      parameters:
-        - $ref: '#/components/parameters/consistency'
-      security: [{apiKey: [read]}, {}]
-      responses:
-        '200':
-          description: What happened.
-          headers:
-            Sidelock-Index: {$ref: '#/components/headers/Index'}
-            Sidelock-Node: {$ref: '#/components/headers/Node'}
-            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
-          content:
-            application/json: {schema: {$ref: '#/components/schemas/History'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/pipeline:
     post:
       operationId: pipeline
-      summary: Many calls through one connection
+      tags: [Streams and clients]
+      summary: Open a pipeline
       description: >-
-        The body and the answer are streams of JSON objects, one on each line. Each call has an `id` and says what to `do`. Its answer
-        has the same `id`, and a `status` and fields like those of the plain call. Answers come in the order in which the calls
-        complete. The media type of the body does not matter.
+        Multiplexes many requests over one full-duplex connection. The request body and the response body are both
+        streams of JSON objects, one per line. Each request has an `id` and an operation, `op`. Its response has the
+        same `id`, an HTTP `status`, and the fields that the equivalent standalone request returns. Responses arrive in
+        the order in which the requests complete. The sidecar ignores the `Content-Type` of the request.
       requestBody:
         content:
-          application/x-ndjson: {schema: {$ref: '#/components/schemas/PipelineCall'}}
+          application/x-ndjson:
+            schema: {$ref: '#/components/schemas/PipelineRequest'}
+            examples:
+              hold: {value: {id: 1, op: hold, name: nightly, owner: web-0, ttl: 60s}}
+              acquire: {value: {id: 2, op: acquire, name: order-7, owner: web-0, ttl: 60s}}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: A stream. Each line is one object of this kind.
+          description: A stream of responses and events, one JSON object per line.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/x-ndjson: {schema: {$ref: '#/components/schemas/PipelineLine'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/x-ndjson:
+              schema: {$ref: '#/components/schemas/PipelineMessage'}
+              examples:
+                hold:
+                  value:
+                    id: 1
+                    status: 201
+                    name: nightly
+                    state: held
+                    lease: sl_UCN54MYCXNBFBFHKWSSVFY5OEP
+                    owner: web-0
+                    token: 1763846400000041
+                    limit: 1
+                    ttl_ms: 60000
+                    valid_for_ms: 59870
+                acquire:
+                  value:
+                    id: 2
+                    status: 201
+                    name: order-7
+                    state: held
+                    lease: sl_SJLKI4EXKW35TKRRNSZCOPH56D
+                    owner: web-0
+                    token: 1763846400000042
+                    limit: 1
+                    ttl_ms: 60000
+                    valid_for_ms: 59870
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/events:
     get:
       operationId: events
-      summary: Everything current, then what happens
+      tags: [Streams and clients]
+      summary: Stream events
       description: >-
-        A stream of what this sidecar's replica applies, or, at an agent, a member's. First `state`, in several parts if it is large; then each event, once and in order. With
-        `after` or the header Last-Event-ID it goes on after that id, or begins with `state` where that is no longer remembered.
+        Streams the current state and then every change. The stream starts with a `state` event, which is split into
+        several parts if it is large. Each subsequent event is delivered once and in order. Events come from this
+        sidecar's replica; a proxy relays them from a member. To resume a stream, pass the last event ID as `after` or
+        in the `Last-Event-ID` header. If the sidecar no longer has the events since that ID, the stream starts with a
+        new `state` event.
       parameters:
         - $ref: '#/components/parameters/kind'
         - $ref: '#/components/parameters/prefix'
-        - $ref: '#/components/parameters/since'
+        - $ref: '#/components/parameters/afterEvent'
         - $ref: '#/components/parameters/lastEventID'
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: A stream. Each line, or the data of each server-sent event, is one object of this kind.
+          description: A stream of events. Each line, or the data of each server-sent event, is one JSON object.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/x-ndjson: {schema: {$ref: '#/components/schemas/Event'}}
+            application/x-ndjson:
+              schema: {$ref: '#/components/schemas/Event'}
+              examples:
+                state: {value: {event: state, id: '914.0', index: 913, locks: [], elections: [], more: false}}
+                granted:
+                  value:
+                    event: granted
+                    id: '915.1'
+                    kind: lock
+                    name: nightly
+                    owner: web-0
+                    token: 1763846400000041
+                    at: '2026-12-22T02:00:00Z'
+                    via_node: n1
+                    waited_ms: 0
             text/event-stream: {schema: {$ref: '#/components/schemas/Event'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/clients:
     get:
       operationId: client_list
-      summary: What this sidecar keeps for clients that are connected to it
+      tags: [Streams and clients]
+      summary: List connected clients
       description: >-
-        The holds that are open here, and the requests that wait here. It is what this sidecar knows by its own clock, and needs no majority. What is
-        in jeopardy comes first, the rest is sorted by name; what does not fit is counted.
+        Lists the open holds and the waiting requests on this sidecar. The response is based on the sidecar's local
+        state and clock, so it does not require a quorum. Holds in jeopardy come first, and the rest are sorted by name.
+        `total` also counts the entries that do not fit on the page.
       parameters:
         - $ref: '#/components/parameters/prefix'
-        - $ref: '#/components/parameters/page'
+        - $ref: '#/components/parameters/pageSize'
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: What it keeps.
+          description: The connected clients and the recently lost holds.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/ClientList'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/ClientList'}
+              example:
+                clients:
+                  - kind: lock
+                    name: nightly
+                    owner: web-0
+                    state: held
+                    stream: true
+                    position: 0
+                    token: 1763846400000041
+                    ttl_ms: 5000
+                    valid_for_ms: 4200
+                    jeopardy: false
+                    reason: null
+                total: 1
+                in_jeopardy: 0
+                lost: []
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /v1/session/create:
     put:
       operationId: consul_session_create
-      summary: 'Consul: make a session'
+      tags: [Consul compatibility]
+      summary: Create a Consul session
       description: >-
-        Consul's API for lock clients: see docs/existing-clients.md. A session needs a `TTL` from 10s to 24h. Names match in any case.
-      security: [{apiKey: [write]}, {}]
+        Creates a session. The body is a Consul session definition, and must have a `TTL` from 10s to 24h. Field names
+        are case-insensitive.
       requestBody:
         content:
-          application/json: {schema: {type: object}}
+          application/json:
+            schema: {type: object}
+            example: {Name: web-0, TTL: 15s}
+      security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: It is made.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: The session was created.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
-            application/json: {schema: {type: object, required: [ID], properties: {ID: {type: string, format: uuid}}}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+            application/json:
+              schema:
+                type: object
+                required: [ID]
+                properties:
+                  ID: {type: string, format: uuid, description: The ID of the new session.}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /v1/session/renew/{session}:
-    parameters: [{$ref: '#/components/parameters/session'}]
+    parameters:
+      - $ref: '#/components/parameters/session'
     put:
       operationId: consul_session_renew
-      summary: 'Consul: renew a session'
+      tags: [Consul compatibility]
+      summary: Renew a Consul session
+      description: Resets the TTL of the session.
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: It is renewed.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: The session was renewed.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ConsulSessions'}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '404': {$ref: '#/components/responses/ConsulEnded'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '404': {$ref: '#/components/responses/ConsulNotFound'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /v1/session/destroy/{session}:
-    parameters: [{$ref: '#/components/parameters/session'}]
+    parameters:
+      - $ref: '#/components/parameters/session'
     put:
       operationId: consul_session_destroy
-      summary: 'Consul: end a session'
+      tags: [Consul compatibility]
+      summary: Destroy a Consul session
       description: >-
-        Keys that it still holds stay closed for its lock-delay or longer.
-        The API key must be the one that made the session, or have the same prefixes or `"*"`.
+        Invalidates the session. Keys that it still holds cannot be acquired for at least its lock-delay. The API key
+        must be the one that created the session, or have the same prefixes, or have the prefix `"*"`.
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: It has ended.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: The session was destroyed.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {const: true}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /v1/session/info/{session}:
-    parameters: [{$ref: '#/components/parameters/session'}]
+    parameters:
+      - $ref: '#/components/parameters/session'
     get:
       operationId: consul_session_get
-      summary: 'Consul: a session; index=N waits for its end'
+      tags: [Consul compatibility]
+      summary: Get a Consul session
+      description: >-
+        Returns the session. With `index`, the request is a blocking query that returns when the session is invalidated.
       parameters:
-        - {name: index, in: query, description: 'Answer when X-Consul-Index is another.', schema: {type: integer, minimum: 0}}
-        - {name: wait, in: query, description: 'Or after so long, at most 10m.', schema: {type: string, default: 5m}}
+        - name: index
+          in: query
+          description: Block until `X-Consul-Index` differs from this value.
+          schema: {type: integer, minimum: 0}
+        - name: wait
+          in: query
+          description: The maximum time to block, up to 10m.
+          schema: {type: string, default: 5m}
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: The session, or an empty list.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: A list that contains the session, or an empty list if the session does not exist.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ConsulSessions'}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
-        '503': {$ref: '#/components/responses/ConsulUnconfirmed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
+        '503': {$ref: '#/components/responses/ConsulNoQuorum'}
   /v1/kv/{key}:
-    parameters: [{name: key, in: path, required: true, description: 'The name of a lock, with / for :. No other colon.', schema: {type: string}}]
+    parameters:
+      - name: key
+        in: path
+        required: true
+        description: The name of a lock, with `/` in place of each `:`. The key itself cannot contain a colon.
+        schema: {type: string}
     get:
       operationId: consul_key_get
-      summary: 'Consul: the value of a lock, and who holds it; or all with a prefix'
+      tags: [Consul compatibility]
+      summary: Read Consul keys
       description: >-
-        404 if the key has neither a value nor a session. A `dc` other than the cluster's name (`dc1` if it has none) is rejected, and so is
-        a namespace or partition other than `default`. Other parameters of Consul are ignored.
+        Returns the value and the holder of a lock, or of all locks with a prefix. The response is 404 if the key has
+        neither a value nor a session. The sidecar rejects a `dc` other than the cluster name (`dc1` for an unnamed
+        cluster), and a namespace or partition other than `default`. It ignores Consul's other parameters.
       parameters:
-        - {name: index, in: query, description: 'Answer when X-Consul-Index is another.', schema: {type: integer, minimum: 0}}
-        - {name: wait, in: query, description: 'Or after so long, at most 10m.', schema: {type: string, default: 5m}}
-        - {name: recurse, in: query, description: 'All keys that begin with this one.', schema: {type: string}}
-        - {name: keys, in: query, description: 'Only the names of these keys.', schema: {type: string}}
-        - {name: separator, in: query, description: 'With keys: each name only up to the first separator after the prefix.', schema: {type: string}}
-        - {name: raw, in: query, description: 'Only the value.', schema: {type: string}}
+        - name: index
+          in: query
+          description: Block until `X-Consul-Index` differs from this value.
+          schema: {type: integer, minimum: 0}
+        - name: wait
+          in: query
+          description: The maximum time to block, up to 10m.
+          schema: {type: string, default: 5m}
+        - name: recurse
+          in: query
+          description: Treat the key as a prefix, and include all keys that start with it.
+          schema: {type: string}
+        - name: keys
+          in: query
+          description: Treat the key as a prefix, and return only the names of the matching keys.
+          schema: {type: string}
+        - name: separator
+          in: query
+          description: With `keys`, truncate each name at the first separator after the prefix.
+          schema: {type: string}
+        - name: raw
+          in: query
+          description: Return only the bytes of the value.
+          schema: {type: string}
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: A list of keys, or with keys of their names.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: A list of entries, a list of key names (with `keys`), or the bytes of the value (with `raw`).
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/ConsulKeys'}}
             application/octet-stream: {schema: {}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '404': {$ref: '#/components/responses/ConsulEnded'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
-        '503': {$ref: '#/components/responses/ConsulUnconfirmed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '404': {$ref: '#/components/responses/ConsulNotFound'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
+        '503': {$ref: '#/components/responses/ConsulNoQuorum'}
     put:
       operationId: consul_key_put
-      summary: 'Consul: write the value of a lock, acquire or release it'
+      tags: [Consul compatibility]
+      summary: Write, acquire or release a Consul key
       description: >-
-        The body is the value, up to 32 KiB. To acquire or release a lock without a body leaves its value as it is.
+        Writes the value of a lock, and optionally acquires or releases the lock. The request body is the value, up to
+        32 KiB. Acquiring or releasing without a body leaves the value unchanged.
       parameters:
-        - {name: acquire, in: query, description: 'The session that is to hold it.', schema: {type: string, format: uuid}}
-        - {name: release, in: query, description: 'The session that holds it.', schema: {type: string, format: uuid}}
-        - {name: cas, in: query, description: 'Without a session: only if this is the ModifyIndex; 0: only if there is no such key.', schema: {type: integer, minimum: 0}}
-        - {name: flags, in: query, description: 'Returned unchanged.', schema: {type: integer, minimum: 0}}
+        - name: acquire
+          in: query
+          description: Acquire the lock for this session.
+          schema: {type: string, format: uuid}
+        - name: release
+          in: query
+          description: Release the lock, which this session must hold.
+          schema: {type: string, format: uuid}
+        - name: cas
+          in: query
+          description: >-
+            Write only if this is the key's `ModifyIndex`. 0 requires that the key does not exist. It applies to writes
+            without a session.
+          schema: {type: integer, minimum: 0}
+        - name: flags
+          in: query
+          description: An opaque number to store with the value.
+          schema: {type: integer, minimum: 0}
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: Whether that was done.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: Whether the operation succeeded.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {type: boolean}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
     delete:
       operationId: consul_key_delete
-      summary: 'Consul: delete the value of a lock, and take it from its holder'
+      tags: [Consul compatibility]
+      summary: Delete a Consul key
       description: >-
-        The holder is told at once. The lock is free when its session would have expired, or at once if that has the behavior delete and
-        a lock-delay below 1 s. An API key without `admin` must be one that may use that session.
+        Deletes the value of a lock and force-releases its holder, which is notified immediately. The lock becomes
+        available when the holder's session would have expired. It is available immediately if that session has the
+        behavior `delete` and a lock-delay below 1s. An API key without `admin` must be allowed to use that session.
       parameters:
-        - {name: cas, in: query, description: 'Only if this is the ModifyIndex.', schema: {type: integer, minimum: 0}}
-        - {name: recurse, in: query, description: 'All keys that begin with this one.', schema: {type: string}}
+        - name: cas
+          in: query
+          description: Delete only if this is the key's `ModifyIndex`.
+          schema: {type: integer, minimum: 0}
+        - name: recurse
+          in: query
+          description: Treat the key as a prefix, and include all keys that start with it.
+          schema: {type: string}
       security: [{apiKey: [write]}, {apiKey: [admin]}, {}]
       responses:
         '200':
-          description: Whether that was done.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: Whether the operation succeeded.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {type: boolean}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /v1/txn:
     put:
       operationId: consul_transaction
-      summary: 'Consul: a transaction of a single set or cas'
+      tags: [Consul compatibility]
+      summary: Run a Consul transaction
       description: >-
-        The body is a JSON list with one KV operation whose verb is `set` or `cas`. All other transactions are rejected with 400.
+        Runs a transaction that has a single operation. The body is a JSON list with one KV operation whose verb is
+        `set` or `cas`. All other transactions are rejected with 400.
       security: [{apiKey: [write]}, {}]
       responses:
         '200':
-          description: The key was written. The result has its new indexes.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: The key was written. The result contains its new indexes.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {type: object, required: [Results, Errors]}}
         '409':
-          description: The index of a `cas` is stale, and nothing was written.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: The index of the `cas` operation is stale, and nothing was written.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {type: object, required: [Results, Errors]}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /v1/agent/service/register:
     put:
       operationId: consul_service_register
-      summary: 'Consul: refused, for sidelock registers no services'
+      tags: [Consul compatibility]
+      summary: Register a Consul service (unsupported)
+      description: Always fails, because sidelock has no service catalog.
       security: [{apiKey: [write]}, {}]
       responses:
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /v1/status/leader:
     get:
       operationId: consul_leader
-      summary: 'Consul: the address of the Raft leader'
+      tags: [Consul compatibility]
+      summary: Get the Consul leader address
+      description: Returns the address of the Raft leader.
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: The leader's peer address, or an empty string if none is known.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: The leader's peer address, or an empty string if no leader is known.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {type: string}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /v1/agent/self:
     get:
       operationId: consul_agent
-      summary: 'Consul: the name of this sidecar'
+      tags: [Consul compatibility]
+      summary: Get the Consul agent
+      description: Describes this sidecar in the format of a Consul agent.
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: Name and address.
-          headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
+          description: The name and address of the sidecar.
+          headers:
+            X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}
           content:
             application/json: {schema: {type: object, required: [Config, Member]}}
-        '400': {$ref: '#/components/responses/ConsulInvalid'}
+        '400': {$ref: '#/components/responses/ConsulBadRequest'}
         '401': {$ref: '#/components/responses/ConsulUnauthenticated'}
-        '403': {$ref: '#/components/responses/ConsulRefused'}
-        '413': {$ref: '#/components/responses/ConsulTooLarge'}
-        '500': {$ref: '#/components/responses/ConsulFailed'}
+        '403': {$ref: '#/components/responses/ConsulForbidden'}
+        '413': {$ref: '#/components/responses/ConsulBodyTooLarge'}
+        '500': {$ref: '#/components/responses/ConsulInternalError'}
   /health/leader/{name}:
-    parameters: [{$ref: '#/components/parameters/name'}]
+    parameters:
+      - $ref: '#/components/parameters/name'
     get:
       operationId: health_leader
-      summary: Does a candidate of this sidecar lead
+      tags: [Health and metrics]
+      summary: Check for a local leader
       description: >-
-        For load balancers. Nobody is asked: the sidecar goes by its own clock, and says no before another candidate can lead. Also served on --ops-addr.
+        Reports whether the leader of the election campaigned through this sidecar. Use it as a load balancer health
+        check to route traffic to the leader. The sidecar relies on its own clock and does not contact other nodes. The
+        check starts failing before another candidate can become the leader.
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: It leads.
+          description: A candidate on this sidecar is the leader.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Leading'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LeaderHealthResponse'}
+              example: {name: scheduler, leading: true, token: 1763846400000041, valid_for_ms: 14900}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '500': {$ref: '#/components/responses/Internal'}
-        '503': {$ref: '#/components/responses/NotLeading'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/NotLeader'}
   /v1/cluster:
     get:
       operationId: cluster_get
-      summary: The group, as this sidecar last knew it
+      tags: [Cluster management]
+      summary: Get the cluster status
       description: >-
-        Needs no majority.
+        Returns the members and the health of the cluster, as last known to this sidecar. It does not require a quorum.
       parameters:
         - $ref: '#/components/parameters/localOnly'
       security: [{apiKey: [read]}, {}]
       responses:
         '200':
-          description: The group.
+          description: The cluster status.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
             application/json: {schema: {$ref: '#/components/schemas/Cluster'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /v1/cluster/leader:
     get:
       operationId: cluster_leader
-      summary: The Raft leader, as this sidecar last knew it
+      tags: [Cluster management]
+      summary: Get the Raft leader
       description: >-
-        Needs no majority.
+        Returns the Raft leader, as last known to this sidecar. It does not require a quorum. If the sidecar knows of no
+        leader, the response is 503 `no_leader`.
       parameters:
         - $ref: '#/components/parameters/localOnly'
       security: [{apiKey: [read]}, {}]
@@ -1190,156 +1814,191 @@ paths:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/RaftLeader'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json: {schema: {$ref: '#/components/schemas/RaftLeaderResponse'}}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /v1/cluster/limits:
     put:
       operationId: limits_change
-      summary: Change the limits of the group
+      tags: [Cluster management]
+      summary: Update the cluster limits
       description: >-
-        For administrators. Changes the limits that are given, and returns all. Lower limits end nothing, they only refuse new work.
+        Updates the limits that the request specifies, and returns all limits. Lowering a limit does not revoke existing
+        leases; it only causes new work to be rejected. The API key must have the prefix `"*"`.
       requestBody:
         content:
-          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ChangeLimits'}}
-          application/json: {schema: {$ref: '#/components/schemas/ChangeLimits'}}
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/UpdateLimitsRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/UpdateLimitsRequest'}
+            example: {max_leases: 50000}
       security: [{apiKey: [admin]}, {}]
       responses:
         '200':
-          description: The limits in effect.
+          description: The limits that are now in effect.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Limits'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json:
+              schema: {$ref: '#/components/schemas/Limits'}
+              example: {max_leases: 50000, max_state_mib: 64, min_ttl_ms: 1000}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/Unknown'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /v1/cluster/members/{id}:
-    parameters: [{$ref: '#/components/parameters/member'}]
+    parameters:
+      - $ref: '#/components/parameters/member'
     delete:
       operationId: member_remove
-      summary: Take out a member that is gone for good
+      tags: [Cluster management]
+      summary: Remove a member
       description: >-
-        For administrators. A spare takes its place, if there is one. A member that runs goes on as an agent, and may become a member again;
-        one that is removed while it is away joins anew when it comes back.
+        Removes a member that has failed permanently. If the cluster has a non-voter, it replaces the removed voter. A
+        removed member that is still running continues as a proxy, and may become a member again later. A member that is
+        removed while it is down rejoins the cluster when it returns. The API key must have the prefix `"*"`.
       security: [{apiKey: [admin]}, {}]
       responses:
         '200':
-          description: Removed; the member as it was.
+          description: The member was removed. The body describes it as it was before the removal.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Removed'}}
-        '400': {$ref: '#/components/responses/Invalid'}
+            application/json: {schema: {$ref: '#/components/schemas/RemoveMemberResponse'}}
+        '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NoSuchMember'}
-        '409': {$ref: '#/components/responses/NotRemoved'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '409': {$ref: '#/components/responses/RemovalRejected'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
-        '504': {$ref: '#/components/responses/MaybeRemoved'}
+        '504': {$ref: '#/components/responses/RemovalOutcomeUnknown'}
   /:
     get:
       operationId: index
-      summary: What can be asked
+      tags: [Discovery and web UI]
+      summary: List endpoints
+      description: Lists the endpoints and parameters that this sidecar supports.
       security: []
       responses:
         '200':
-          description: The calls.
+          description: The list of endpoints.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Index'}}
+            application/json: {schema: {$ref: '#/components/schemas/IndexResponse'}}
         '303':
-          description: For browsers (`Accept` has `text/html`). The page is at `/ui`.
+          description: A redirect to the web UI at `/ui`, sent if the `Accept` header includes `text/html`.
           headers:
-            Location: {schema: {type: string}}
-        '403': {$ref: '#/components/responses/Refused'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+            Location: {description: The relative URL of the web UI., schema: {type: string}}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /livez:
     get:
       operationId: livez
-      summary: Is this process alive
+      tags: [Health and metrics]
+      summary: Check liveness
+      description: Succeeds whenever the process is responsive. It does not depend on the state of the cluster.
       security: []
       responses:
         '200':
-          description: Alive.
+          description: The process is alive.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Live'}}
-        '403': {$ref: '#/components/responses/Refused'}
-        '500': {$ref: '#/components/responses/Internal'}
+            application/json:
+              schema: {$ref: '#/components/schemas/LivenessResponse'}
+              example: {live: true}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /readyz:
     get:
       operationId: readyz
-      summary: Is this sidecar ready
+      tags: [Health and metrics]
+      summary: Check readiness
       description: >-
-        True as soon as this sidecar can grant locks, until draining, also through a lock outage. False while the Raft leader refuses this sidecar.
+        Succeeds from the time this sidecar can first grant locks until it starts a graceful shutdown. It keeps
+        succeeding during a cluster outage, so that an outage does not remove your application from its load balancer.
+        It fails while the Raft leader rejects this sidecar.
       parameters:
         - $ref: '#/components/parameters/quorum'
-        - $ref: '#/components/parameters/settled'
+        - $ref: '#/components/parameters/stable'
       security: []
       responses:
         '200':
-          description: Ready.
+          description: The sidecar is ready.
           headers:
             Sidelock-Index: {$ref: '#/components/headers/Index'}
             Sidelock-Node: {$ref: '#/components/headers/Node'}
           content:
-            application/json: {schema: {$ref: '#/components/schemas/Ready'}}
-        '400': {$ref: '#/components/responses/Invalid'}
-        '403': {$ref: '#/components/responses/Refused'}
-        '413': {$ref: '#/components/responses/TooLarge'}
-        '415': {$ref: '#/components/responses/MediaType'}
-        '500': {$ref: '#/components/responses/Internal'}
+            application/json:
+              schema: {$ref: '#/components/schemas/ReadinessResponse'}
+              example: {ready: true}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
   /metrics:
     get:
       operationId: metrics
-      summary: Metrics for Prometheus
+      tags: [Health and metrics]
+      summary: Get Prometheus metrics
+      description: >-
+        Returns the sidecar's [metrics](../docs/reference/metrics.md). Metrics can contain any lock name, so the API key
+        must have the prefix `"*"`.
       security: [{apiKey: [read]}, {}]
       responses:
-        '200': {description: The text., content: {text/plain: {schema: {type: string}}}}
+        '200':
+          description: The metrics in the Prometheus text format.
+          content:
+            text/plain: {schema: {type: string}}
         '401': {$ref: '#/components/responses/Unauthenticated'}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /ui:
     get:
       operationId: ui
-      summary: A page for people, which reads this API and changes nothing
+      tags: [Discovery and web UI]
+      summary: Open the web UI
       description: >-
-        It needs no key, but asks for one where its calls need one.
+        Serves the read-only web UI. The page itself requires no API key, but it prompts for one if its API requests
+        need a key.
       security: []
       responses:
-        '200': {description: The page., content: {text/html: {schema: {type: string}}}}
-        '403': {$ref: '#/components/responses/Refused'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '200':
+          description: The HTML page.
+          content:
+            text/html: {schema: {type: string}}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /ui/{file}:
-    parameters: [{$ref: '#/components/parameters/file'}]
+    parameters:
+      - $ref: '#/components/parameters/file'
     get:
       operationId: ui_file
-      summary: What that page is made of
+      tags: [Discovery and web UI]
+      summary: Get a web UI asset
+      description: Serves a style sheet, script or image of the web UI.
       security: []
       responses:
         '200':
@@ -1348,58 +2007,160 @@ paths:
             text/css: {schema: {type: string}}
             text/javascript: {schema: {type: string}}
             image/svg+xml: {schema: {type: string}}
-        '403': {$ref: '#/components/responses/Refused'}
+        '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /openapi.yaml:
     get:
       operationId: openapi
-      summary: This description
+      tags: [Discovery and web UI]
+      summary: Get the OpenAPI specification
+      description: Returns the OpenAPI specification of the API that this sidecar serves.
       security: []
       responses:
-        '200': {description: The text., content: {application/yaml: {schema: {type: string}}}}
-        '403': {$ref: '#/components/responses/Refused'}
-        '429': {$ref: '#/components/responses/TooMany'}
-        '500': {$ref: '#/components/responses/Internal'}
+        '200':
+          description: The specification in YAML.
+          content:
+            application/yaml: {schema: {type: string}}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
 components:
   securitySchemes:
-    apiKey: {type: http, scheme: bearer, description: An API key of the sidecar's access file.}
+    apiKey: {type: http, scheme: bearer, description: An API key from the sidecar's auth file.}
   headers:
-    Index: {description: The log index at which the answer holds true., required: true, schema: {type: integer, minimum: 0}}
-    Node: {description: The name of the sidecar that answered., required: true, schema: {type: string}}
-    Staleness: {description: 'Of a local read: time since this node had applied all that was committed.', schema: {type: integer, minimum: 0}}
-    Challenge: {description: How to authenticate., required: true, schema: {type: string, pattern: '^Bearer '}}
-    RetryAfter: {description: Whole seconds., required: true, schema: {type: integer, minimum: 1}}
-    ConsulIndex: {description: 'For Consul clients: the index of the last change.', required: true, schema: {type: integer, minimum: 1}}
-    Allow: {description: The methods of this path., required: true, schema: {type: string}}
+    Index:
+      description: The Raft log index of the state that the response reflects.
+      required: true
+      schema: {type: integer, minimum: 0}
+    Node: {description: The name of the node that sent the response., required: true, schema: {type: string}}
+    Staleness:
+      description: For a local read, the time in milliseconds since this node had last applied all committed entries.
+      schema: {type: integer, minimum: 0}
+    Challenge: {description: The authentication scheme to use., required: true, schema: {type: string, pattern: '^Bearer '}}
+    RetryAfter: {description: The number of seconds to wait before retrying., required: true, schema: {type: integer, minimum: 1}}
+    ConsulIndex:
+      description: The index of the last change, for blocking queries by Consul clients.
+      required: true
+      schema: {type: integer, minimum: 1}
+    Allow: {description: The methods that the path supports., required: true, schema: {type: string}}
   parameters:
-    index: {name: index, in: query, description: 'Answer when the `index` of the resource exceeds this.', schema: {$ref: '#/components/schemas/LogIndex'}}
-    wait: {name: wait, in: query, description: 'Or after so long, with the body either way. Goes with index.', schema: {$ref: '#/components/schemas/Duration'}}
-    version: {name: version, in: query, description: 'The version that the caller knows; 0: no value.', schema: {$ref: '#/components/schemas/Version'}}
-    raw: {name: raw, in: query, description: Answer with the bytes of the value alone., schema: {enum: [0, 1, true, false], default: 0}}
-    waitVersion: {name: wait, in: query, description: 'Answer as soon as the value has another version, or after so long. Goes with version.', schema: {$ref: '#/components/schemas/Duration'}}
-    kind: {name: kind, in: query, description: Only those., schema: {enum: [lock, election]}}
-    since: {name: after, in: query, description: Go on after this event., schema: {$ref: '#/components/schemas/EventID'}}
-    lastEventID: {name: Last-Event-ID, in: header, description: 'The same, as browsers send it; it counts more.', schema: {$ref: '#/components/schemas/EventID'}}
-    name: {name: name, in: path, required: true, schema: {$ref: '#/components/schemas/Name'}}
-    id: {name: id, in: path, required: true, schema: {$ref: '#/components/schemas/LeaseID'}}
-    member: {name: id, in: path, required: true, description: 'The ID of a member, as GET /v1/cluster has it.', schema: {type: string}}
-    session: {name: session, in: path, required: true, description: The ID of a Consul session., schema: {type: string}}
-    file: {name: file, in: path, required: true, schema: {type: string}}
-    leaseHeader: {name: Sidelock-Lease, in: header, description: 'The same as the parameter `lease`; give one of them.', schema: {$ref: '#/components/schemas/LeaseID'}}
-    consistency: {name: consistency, in: query, description: '`local` reads this sidecar''s replica. An agent has none, and answers 503 `not_ready`.', schema: {type: string, enum: [linearizable, local], default: linearizable}}
-    localOnly: {name: consistency, in: query, schema: {type: string, enum: [local], default: local}}
-    token: {name: token, in: path, required: true, schema: {$ref: '#/components/schemas/Token'}}
-    prefix: {name: prefix, in: query, description: 'Only names that begin so. A key that reaches no such name is refused.', schema: {type: string, maxLength: 128}}
-    after: {name: after, in: query, description: Names greater than this one., schema: {type: string, maxLength: 128}}
-    all: {name: all, in: query, description: 'Add names that nobody uses now, if the group remembers their history.', schema: {enum: [0, 1, true, false], default: 0}}
-    page: {name: page_size, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
-    quorum: {name: quorum, in: query, description: Also ask for a Raft leader now., schema: {enum: [0, 1, true, false], default: 0}}
-    settled: {name: settled, in: query, description: 'Also wait, for up to a minute after its start, for each voter that was lost since. For rolling updates.', schema: {enum: [0, 1, true, false], default: 0}}
+    index:
+      name: index
+      in: query
+      description: >-
+        The `index` of the last response that you received. With `wait`, the request blocks until the resource has
+        changed since that index.
+      schema: {$ref: '#/components/schemas/LogIndex'}
+    wait:
+      name: wait
+      in: query
+      description: The maximum time to block. When it elapses, the response has the unchanged state. Requires `index`.
+      schema: {$ref: '#/components/schemas/Duration'}
+    version:
+      name: version
+      in: query
+      description: The last version that you saw, or 0 if there was no value.
+      schema: {$ref: '#/components/schemas/Version'}
+    raw:
+      name: raw
+      in: query
+      description: Return only the bytes of the value instead of JSON.
+      schema: {enum: [0, 1, true, false], default: 0}
+    waitVersion:
+      name: wait
+      in: query
+      description: The maximum time to block until the value's version differs from `version`. Requires `version`.
+      schema: {$ref: '#/components/schemas/Duration'}
+    kind: {name: kind, in: query, description: Include only locks or only elections., schema: {enum: [lock, election]}}
+    afterEvent:
+      name: after
+      in: query
+      description: Resume the stream after the event with this ID.
+      schema: {$ref: '#/components/schemas/EventID'}
+    lastEventID:
+      name: Last-Event-ID
+      in: header
+      description: Equivalent to `after`, and takes precedence over it. Browsers send this header when they reconnect.
+      schema: {$ref: '#/components/schemas/EventID'}
+    name:
+      name: name
+      in: path
+      required: true
+      description: The name of the lock or election.
+      schema: {$ref: '#/components/schemas/Name'}
+    id: {name: id, in: path, required: true, description: The lease ID., schema: {$ref: '#/components/schemas/LeaseID'}}
+    member:
+      name: id
+      in: path
+      required: true
+      description: The member's ID, as listed by `GET /v1/cluster`.
+      schema: {type: string}
+    session: {name: session, in: path, required: true, description: The ID of the Consul session., schema: {type: string}}
+    file: {name: file, in: path, required: true, description: The file name of the asset., schema: {type: string}}
+    leaseHeader:
+      name: Sidelock-Lease
+      in: header
+      description: An alternative to the `lease` parameter. Do not send both.
+      schema: {$ref: '#/components/schemas/LeaseID'}
+    consistency:
+      name: consistency
+      in: query
+      description: >-
+        `linearizable` reflects every change that was committed before the request. `local` reads this sidecar's
+        replica, which needs no quorum but may be stale. A proxy has no replica and rejects local reads with 503
+        `not_ready`.
+      schema: {type: string, enum: [linearizable, local], default: linearizable}
+    localOnly:
+      name: consistency
+      in: query
+      description: This endpoint supports only local reads.
+      schema: {type: string, enum: [local], default: local}
+    token:
+      name: token
+      in: path
+      required: true
+      description: The fencing token of the grant.
+      schema: {$ref: '#/components/schemas/Token'}
+    prefix:
+      name: prefix
+      in: query
+      description: >-
+        Include only names with this prefix. The request is rejected if the API key has no access to any such name.
+      schema: {type: string, maxLength: 128}
+    after:
+      name: after
+      in: query
+      description: Include only names that sort after this one. Use the `next` field of the previous page.
+      schema: {type: string, maxLength: 128}
+    all:
+      name: all
+      in: query
+      description: Also include names that are not in use but whose history the cluster still retains.
+      schema: {enum: [0, 1, true, false], default: 0}
+    pageSize:
+      name: page_size
+      in: query
+      description: The maximum number of entries to return.
+      schema: {type: integer, minimum: 1, maximum: 1000, default: 100}
+    quorum:
+      name: quorum
+      in: query
+      description: Also require that the cluster currently has a Raft leader with a quorum.
+      schema: {enum: [0, 1, true, false], default: 0}
+    stable:
+      name: stable
+      in: query
+      description: >-
+        Also require that every voter that failed after this sidecar started has recovered and caught up. Use it to pace
+        rolling updates. The condition applies only during the sidecar's first minute.
+      schema: {enum: [0, 1, true, false], default: 0}
+  # x-common-error marks the errors that most endpoints can return. The reference lists them in short form.
   responses:
-    Invalid:
-      description: The request is not valid.
+    BadRequest:
+      description: The request is invalid.
+      x-common-error: true
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1409,10 +2170,11 @@ components:
             allOf:
               - $ref: '#/components/schemas/Problem'
               - properties:
-                  code: {x-extensible-enum: [invalid_request, invalid_name, invalid_ttl, invalid_wait, invalid_lease, invalid_limit, invalid_mode, invalid_owner, invalid_round, invalid_metadata, invalid_value, invalid_token, invalid_reason, invalid_consistency]}
+                  code: {x-extensible-enum: [invalid_request, invalid_name, invalid_ttl, invalid_wait, invalid_lease, invalid_limit, invalid_mode, invalid_owner, invalid_round, invalid_metadata, invalid_value, invalid_token, invalid_message, invalid_consistency]}
                   status: {const: 400}
     Unauthenticated:
-      description: The API key is missing, or not known here.
+      description: The API key is missing, unknown or expired.
+      x-common-error: true
       headers:
         WWW-Authenticate: {$ref: '#/components/headers/Challenge'}
       content:
@@ -1423,8 +2185,9 @@ components:
               - properties:
                   code: {x-extensible-enum: [unauthenticated]}
                   status: {const: 401}
-    Refused:
-      description: Not from here, or not by this caller.
+    Forbidden:
+      description: The caller is not allowed to make this request.
+      x-common-error: true
       content:
         application/problem+json:
           schema:
@@ -1434,7 +2197,7 @@ components:
                   code: {x-extensible-enum: [forbidden, host_not_allowed, cross_origin]}
                   status: {const: 403}
     NotFound:
-      description: Nothing is here.
+      description: The endpoint or file does not exist.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1460,7 +2223,7 @@ components:
                   code: {x-extensible-enum: [no_value]}
                   status: {const: 404}
     NoSuchMember:
-      description: The group has no such member, or not any more.
+      description: The member is not part of the cluster.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1472,8 +2235,8 @@ components:
               - properties:
                   code: {x-extensible-enum: [no_such_member]}
                   status: {const: 404}
-    NotRemoved:
-      description: It is an agent and no member, or the group would be without a majority.
+    RemovalRejected:
+      description: The node cannot be removed.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1483,10 +2246,10 @@ components:
             allOf:
               - $ref: '#/components/schemas/Problem'
               - properties:
-                  code: {x-extensible-enum: [not_a_member, last_voter, no_majority_left]}
+                  code: {x-extensible-enum: [not_a_member, last_voter, would_lose_quorum]}
                   status: {const: 409}
-    MaybeRemoved:
-      description: 'It may have been removed: see GET /v1/cluster, and repeat the call.'
+    RemovalOutcomeUnknown:
+      description: The member may have been removed. Check `GET /v1/cluster`, and retry if it is still listed.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1499,7 +2262,7 @@ components:
                   code: {x-extensible-enum: [outcome_unknown]}
                   status: {const: 504}
     MethodNotAllowed:
-      description: The path has other methods.
+      description: The path does not support this method.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1512,8 +2275,8 @@ components:
               - properties:
                   code: {x-extensible-enum: [method_not_allowed]}
                   status: {const: 405}
-    RoundOver:
-      description: The round of the request is done, or has failed for good.
+    RoundFinished:
+      description: The requested round is done or has failed permanently.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1526,7 +2289,7 @@ components:
                   code: {x-extensible-enum: [round_done, round_failed]}
                   status: {const: 409}
     NotHolder:
-      description: The lease does not hold this name, or its grant must be named by token.
+      description: The lease does not hold this lock or election, or the request must specify the grant's token.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1538,8 +2301,8 @@ components:
               - properties:
                   code: {x-extensible-enum: [not_holder, token_required]}
                   status: {const: 409}
-    Ended:
-      description: The lease has ended.
+    LeaseEnded:
+      description: The lease has expired, was released or revoked, or is unknown.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1552,7 +2315,7 @@ components:
                   code: {x-extensible-enum: [lease_ended]}
                   status: {const: 410}
     StaleToken:
-      description: No present holder has this token.
+      description: The fencing token is stale.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1564,8 +2327,8 @@ components:
               - properties:
                   code: {x-extensible-enum: [stale_token]}
                   status: {const: 412}
-    NotWritten:
-      description: Nothing happened. No present holder has the token, or the value has another version.
+    PreconditionFailed:
+      description: The `token` or `version` condition was not met, and the value was not changed.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1575,10 +2338,11 @@ components:
             allOf:
               - $ref: '#/components/schemas/Problem'
               - properties:
-                  code: {x-extensible-enum: [stale_token, value_changed]}
+                  code: {x-extensible-enum: [stale_token, version_mismatch]}
                   status: {const: 412}
-    TooLarge:
-      description: The body is too large.
+    BodyTooLarge:
+      description: The request body is too large.
+      x-common-error: true
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1590,8 +2354,9 @@ components:
               - properties:
                   code: {x-extensible-enum: [body_too_large]}
                   status: {const: 413}
-    MediaType:
-      description: The body has a type that is not read here.
+    UnsupportedMediaType:
+      description: The request body has an unsupported content type.
+      x-common-error: true
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1603,8 +2368,8 @@ components:
               - properties:
                   code: {x-extensible-enum: [unsupported_media_type]}
                   status: {const: 415}
-    Mismatch:
-      description: A repeat with other parameters, or a lease that belongs elsewhere.
+    LeaseMismatch:
+      description: The request does not match the lease that it names.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1616,8 +2381,8 @@ components:
               - properties:
                   code: {x-extensible-enum: [lease_mismatch]}
                   status: {const: 422}
-    Held:
-      description: Not granted.
+    Locked:
+      description: The request was not granted. The body lists the current holders and the length of the queue.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1631,8 +2396,9 @@ components:
                   code: {x-extensible-enum: [lock_held, wait_timeout]}
                   status: {const: 423}
                 required: [queue_length, holders]
-    TooMany:
-      description: Too much at once; nothing happened.
+    TooManyRequests:
+      description: A limit was reached, and the request was not applied.
+      x-common-error: true
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1643,10 +2409,11 @@ components:
             allOf:
               - $ref: '#/components/schemas/Problem'
               - properties:
-                  code: {x-extensible-enum: [too_many_waiters, too_many_leases, quota_exceeded, values_full, sidecar_full, overloaded]}
+                  code: {x-extensible-enum: [too_many_waiters, too_many_leases, quota_exceeded, value_quota_exceeded, too_many_requests, overloaded]}
                   status: {const: 429}
-    Internal:
-      description: Something is wrong with this sidecar; nothing happened.
+    InternalError:
+      description: The sidecar encountered an internal error, and the request was not applied.
+      x-common-error: true
       headers:
         Sidelock-Node: {$ref: '#/components/headers/Node'}
       content:
@@ -1658,7 +2425,8 @@ components:
                   code: {x-extensible-enum: [internal]}
                   status: {const: 500}
     Unavailable:
-      description: Nothing happened.
+      description: The sidecar or the cluster is temporarily unavailable, and the request was not applied.
+      x-common-error: true
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1671,8 +2439,8 @@ components:
               - properties:
                   code: {x-extensible-enum: [no_leader, no_quorum, not_ready, draining]}
                   status: {const: 503}
-    NotLeading:
-      description: No candidate of this sidecar leads, or it can no longer be sure.
+    NotLeader:
+      description: No candidate on this sidecar is known to be the leader.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1683,10 +2451,12 @@ components:
             allOf:
               - $ref: '#/components/schemas/Problem'
               - properties:
-                  code: {x-extensible-enum: [not_leading]}
+                  code: {x-extensible-enum: [not_leader]}
                   status: {const: 503}
-    Unknown:
-      description: 'It may have happened: repeat the call with the lease in this answer; a forced release, which has none, as it was.'
+    OutcomeUnknown:
+      description: >-
+        The request may have been applied. Retry it with the lease ID from this response. Retry a request that has no
+        lease, such as a forced release, unchanged.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -1698,841 +2468,1479 @@ components:
               - properties:
                   code: {x-extensible-enum: [outcome_unknown]}
                   status: {const: 504}
-    ConsulInvalid:
-      description: The request is not valid, or needs what sidelock does not have.
+    ConsulBadRequest:
+      description: The request is invalid, or uses a Consul feature that sidelock does not support.
+      x-common-error: true
       content: {text/plain: {schema: {type: string}}}
-    ConsulRefused:
-      description: Not from here, or not by this caller.
+    ConsulForbidden:
+      description: The caller is not allowed to make this request.
+      x-common-error: true
       content: {text/plain: {schema: {type: string}}}
-    ConsulTooLarge:
-      description: The body is too large.
+    ConsulBodyTooLarge:
+      description: The request body is too large.
+      x-common-error: true
       content: {text/plain: {schema: {type: string}}}
-    ConsulFailed:
-      description: The session has ended or cannot be made, or the group cannot answer now. Consul clients repeat a request after this status alone.
+    ConsulInternalError:
+      description: >-
+        The session is invalid or cannot be created, or the cluster is temporarily unavailable. This is the only status
+        that Consul clients retry.
+      x-common-error: true
       content: {text/plain: {schema: {type: string}}}
-    ConsulUnconfirmed:
-      description: No quorum confirmed the read in time. Consul clients do not retry it, so a holder treats its lock as lost.
+    ConsulNoQuorum:
+      description: >-
+        No quorum confirmed the read in time. Consul clients do not retry this status, so a holder treats its lock as
+        lost.
       content: {text/plain: {schema: {type: string}}}
     ConsulUnauthenticated:
-      description: The API key is missing, or not known here.
+      description: The API key is missing, unknown or expired.
+      x-common-error: true
       headers: {WWW-Authenticate: {$ref: '#/components/headers/Challenge'}}
       content: {text/plain: {schema: {type: string}}}
-    ConsulEnded:
-      description: There is no such key, or the session has ended.
+    ConsulNotFound:
+      description: The key does not exist, or the session has been invalidated.
       headers: {X-Consul-Index: {$ref: '#/components/headers/ConsulIndex'}}
       content: {text/plain: {schema: {type: string}}}
   schemas:
-    Name: {type: string, pattern: '^[A-Za-z0-9][A-Za-z0-9._:-]{0,127}$'}
-    Names: {type: array, minItems: 1, maxItems: 16, items: {$ref: '#/components/schemas/Name'}, description: 'In a form, commas separate them: names=a,b'}
-    LeaseID: {type: string, pattern: '^[A-Za-z0-9_-]{22,64}$', description: 'Who has it may renew and release: keep it out of logs.'}
-    Owner: {type: string, minLength: 1, maxLength: 256, description: 'The caller''s name for itself; printable. The default is the sidecar''s name.'}
-    Token: {type: integer, minimum: 1, maximum: 9007199254740991, description: 'A fencing token: it rises with every grant in the group.'}
-    Duration: {type: string, description: 'A number with a unit, such as 500ms, 15s or 1m30s.', examples: [15s]}
-    Milliseconds: {type: integer, minimum: 0}
-    LogIndex: {type: integer, minimum: 0, maximum: 9007199254740991}
-    Metadata: {type: object, additionalProperties: {type: string}, description: 'Up to 4 KiB, keys and values together.'}
-    EndReason: {type: string, x-extensible-enum: [expired, released, disconnected, forced]}
-    RoundName: {type: string, minLength: 1, maxLength: 128}
-    ExitCode: {type: integer, minimum: 0, maximum: 255}
-    HolderLimit: {type: [integer, 'null'], minimum: 1, maximum: 10000, description: At most this many holders; null is no limit.}
-
-    Acquire:
+    Name:
+      description: The name of a lock or election.
+      type: string
+      pattern: '^[A-Za-z0-9][A-Za-z0-9._:-]{0,127}$'
+    Names:
+      description: >-
+        The names of the locks to acquire together. In a form or query string, separate them with commas: `names=a,b`.
+      type: array
+      minItems: 1
+      maxItems: 16
+      items: {$ref: '#/components/schemas/Name'}
+    LeaseID:
+      description: >-
+        The ID of a lease. Anyone who knows it can renew and release the lease, so keep it out of logs. The prefix `sl_`
+        is reserved for IDs that the sidecar generates.
+      type: string
+      pattern: '^[A-Za-z0-9_-]{22,64}$'
+    Owner:
+      description: A printable label that identifies the caller. It defaults to the name of the sidecar.
+      type: string
+      minLength: 1
+      maxLength: 256
+    Token:
+      description: A fencing token. It increases with every grant in the cluster.
+      type: integer
+      minimum: 1
+      maximum: 9007199254740991
+    Duration:
+      description: A number with a unit, such as `500ms`, `15s` or `1m30s`.
+      type: string
+      examples: [15s]
+    Milliseconds:
+      description: A duration in whole milliseconds.
+      type: integer
+      minimum: 0
+    LogIndex:
+      description: An index in the Raft log.
+      type: integer
+      minimum: 0
+      maximum: 9007199254740991
+    Metadata:
+      description: Arbitrary key-value pairs. Keys and values together can be up to 4 KiB.
+      type: object
+      additionalProperties: {type: string}
+    EndReason:
+      description: >-
+        Why a lease or grant is no longer valid: it was not renewed in time, it was released, its client disconnected,
+        or an administrator revoked it.
+      type: string
+      x-extensible-enum: [expired, released, disconnected, force_released]
+    RoundName:
+      description: The name of a round, which is one scheduled run of a recurring job, such as `2026-12-22`.
+      type: string
+      minLength: 1
+      maxLength: 128
+    ExitCode:
+      description: The exit code of a job. 0 means success.
+      type: integer
+      minimum: 0
+      maximum: 255
+    HolderLimit:
+      description: The maximum number of holders, or null for no limit.
+      type: [integer, 'null']
+      minimum: 1
+      maximum: 10000
+    AcquireRequest:
+      description: The parameters for acquiring or holding one lock.
       type: object
       additionalProperties: false
-      patternProperties: {'^metadata\.': {type: string, description: In forms and query strings.}}
+      patternProperties: {^metadata\.: {type: string, description: 'One metadata entry, in a form or query string.'}}
       properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        ttl: {$ref: '#/components/schemas/Duration', default: 15s, description: From 1s to 24h.}
-        wait: {$ref: '#/components/schemas/Duration', default: '0', description: Stand in line so long; up to 24h.}
-        lease: {$ref: '#/components/schemas/LeaseID', description: 'An explicit lease to attach to, or a new ID of the caller''s own randomness.'}
-        limit: {type: integer, minimum: 1, maximum: 10000, default: 1, description: At most this many holders. Not together with mode.}
-        mode: {type: string, enum: [exclusive, shared], description: Exclusive is limit 1; shared has no limit of its own.}
-        round: {$ref: '#/components/schemas/RoundName', description: 'The run of a regular job, such as 2026-12-22. The lock is granted for it until it is done, or failed as often as `attempts` allows.'}
-        attempts: {type: integer, minimum: 1, maximum: 100, default: 1, description: How often the round may run until it is done.}
-        next: {$ref: '#/components/schemas/Duration', description: 'Time until the next round is due, for display and alerts.'}
+        owner:
+          $ref: '#/components/schemas/Owner'
+          description: A printable label that identifies the caller. It defaults to the name of the sidecar.
+        ttl: {$ref: '#/components/schemas/Duration', default: 15s, description: 'The time to live of the lease, from 1s to 24h.'}
+        wait:
+          $ref: '#/components/schemas/Duration'
+          default: '0'
+          description: >-
+            How long to wait in the queue, up to 24h. If it is omitted, a plain acquire does not wait, and a hold waits
+            indefinitely.
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: >-
+            The ID of an explicit lease to attach the lock to, or a new random ID that you generate to make retries
+            safe. If it is omitted, the sidecar generates an ID. A hold cannot use an explicit lease.
+        limit:
+          type: integer
+          minimum: 1
+          maximum: 10000
+          default: 1
+          description: The maximum number of holders, for a semaphore. It cannot be combined with `mode`.
+        mode:
+          type: string
+          enum: [exclusive, shared]
+          description: '`exclusive` is equivalent to `limit=1`. `shared` imposes no limit of its own.'
+        round:
+          $ref: '#/components/schemas/RoundName'
+          description: >-
+            The name of one scheduled run of a recurring job, such as `2026-12-22`. The lock is granted for this round
+            until the round is done or has used up `max_attempts`.
+        max_attempts:
+          type: integer
+          minimum: 1
+          maximum: 100
+          default: 1
+          description: The maximum number of attempts for the round.
+        next_run_in:
+          $ref: '#/components/schemas/Duration'
+          description: The time until the next round is due. It is used only for display and alerts.
         metadata: {$ref: '#/components/schemas/Metadata'}
-    AcquireTogether:
+    AcquireMultipleRequest:
+      description: The parameters for acquiring several locks atomically.
       type: object
       additionalProperties: false
       required: [names]
-      patternProperties: {'^metadata\.': {type: string, description: In forms and query strings.}}
+      patternProperties: {^metadata\.: {type: string, description: 'One metadata entry, in a form or query string.'}}
       properties:
         names: {$ref: '#/components/schemas/Names'}
         owner: {$ref: '#/components/schemas/Owner'}
-        ttl: {$ref: '#/components/schemas/Duration', default: 15s, description: From 1s to 24h.}
-        wait: {$ref: '#/components/schemas/Duration', default: '0', description: 'Stand in all lines so long; up to 1m, because others cannot have the free ones of these locks meanwhile.'}
-        lease: {$ref: '#/components/schemas/LeaseID', description: A new ID of the caller's own randomness.}
-        metadata: {$ref: '#/components/schemas/Metadata'}
-    Renew:
-      type: object
-      additionalProperties: false
-      properties:
-        lease: {$ref: '#/components/schemas/LeaseID'}
-    RenewCandidacy:
-      type: object
-      additionalProperties: false
-      properties:
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        value: {type: string, maxLength: 1024}
-        wait: {$ref: '#/components/schemas/Duration', default: '0', description: Answer at a change of state or after so long.}
-    Release:
-      type: object
-      additionalProperties: false
-      properties:
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        token: {$ref: '#/components/schemas/Token', description: Names the grant; required if the lease is explicit.}
-        unused: {type: boolean, default: false, description: 'Nothing ran under the grant, so its round may run again.'}
-        exit: {$ref: '#/components/schemas/ExitCode', description: 'How the round ended: 0 is done. Without it, the round counts as lost.'}
-    ForceRelease:
-      type: object
-      additionalProperties: false
-      required: [reason]
-      properties:
-        reason: {type: string, minLength: 1, maxLength: 256, description: 'For the history and, unless `immediate` is set, for the former holder.'}
-        immediate: {type: boolean, default: false, description: 'Do not wait for the holder. Unsafe.'}
-    CreateLease:
-      type: object
-      additionalProperties: false
-      patternProperties: {'^metadata\.': {type: string, description: In forms and query strings.}}
-      properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        ttl: {$ref: '#/components/schemas/Duration', default: 15s}
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        metadata: {$ref: '#/components/schemas/Metadata'}
-    Campaign:
-      type: object
-      additionalProperties: false
-      patternProperties: {'^metadata\.': {type: string, description: In forms and query strings.}}
-      properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        ttl: {$ref: '#/components/schemas/Duration', default: 15s}
-        value: {type: string, maxLength: 1024, description: 'An address, say: what others need to know of the leader.'}
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        metadata: {$ref: '#/components/schemas/Metadata'}
-
-    CampaignHold:
-      type: object
-      additionalProperties: false
-      patternProperties: {'^metadata\.': {type: string, description: In forms and query strings.}}
-      properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        ttl: {$ref: '#/components/schemas/Duration', default: 15s}
-        wait: {$ref: '#/components/schemas/Duration', description: Stand in line so long; without limit if not given.}
-        value: {type: string, maxLength: 1024}
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        metadata: {$ref: '#/components/schemas/Metadata'}
-
-    PipelineCall:
-      description: A line that the client sends. `do` says which of the parameters it takes.
-      type: object
-      additionalProperties: false
-      required: [id, do]
-      properties:
-        id: {type: integer, minimum: 1, description: Give each call a number of its own.}
-        do:
-          enum: [acquire, hold, resume, renew, release, alive, cancel]
+        ttl: {$ref: '#/components/schemas/Duration', default: 15s, description: 'The time to live of the lease, from 1s to 24h.'}
+        wait:
+          $ref: '#/components/schemas/Duration'
+          default: '0'
           description: >-
-            `hold` acquires a lock, or campaigns. The sidecar renews and releases the lock or the leadership as with a hold stream.
-            After the end of another connection, `resume` keeps what its lease holds. `alive` asks which holds were renewed since the
-            last `alive`. `cancel` ends a call that waits or holds.
-        kind: {enum: [lock, election], default: lock, description: '`acquire` is for locks.'}
-        name: {$ref: '#/components/schemas/Name'}
-        value: {type: string, maxLength: 1024, description: 'Of a candidate, for `hold`.'}
-        names: {$ref: '#/components/schemas/Names', description: 'Of `acquire`, `hold` and `resume`, instead of `name`: several locks at once.'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        ttl: {$ref: '#/components/schemas/Duration'}
-        wait: {$ref: '#/components/schemas/Duration'}
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        limit: {type: integer, minimum: 1, maximum: 10000}
-        mode: {enum: [exclusive, shared]}
-        round: {$ref: '#/components/schemas/RoundName'}
-        attempts: {type: integer, minimum: 1, maximum: 100}
-        next: {$ref: '#/components/schemas/Duration'}
+            How long to wait for all the locks, up to 1m. The limit is low because the waiting request keeps others from
+            acquiring those of its locks that are free.
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: >-
+            A new random ID that you generate to make retries safe. If it is omitted, the sidecar generates an ID.
         metadata: {$ref: '#/components/schemas/Metadata'}
-        token: {$ref: '#/components/schemas/Token'}
-        unused: {type: boolean}
-        exit: {$ref: '#/components/schemas/ExitCode'}
-        call: {type: integer, minimum: 1, description: 'The `id` of the call that `cancel` ends.'}
-    PipelineLine:
-      description: A line that the sidecar sends, either an answer with `status` or an `event` of a call that waits or holds a lock.
+    RenewRequest:
+      description: The parameters for renewing a lock.
+      type: object
+      additionalProperties: false
+      properties:
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. It is required unless you send the `Sidelock-Lease` header.
+    RenewCandidacyRequest:
+      description: The parameters for renewing a candidacy.
+      type: object
+      additionalProperties: false
+      properties:
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. It is required unless you send the `Sidelock-Lease` header.
+        value: {type: string, maxLength: 1024, description: 'A new value to publish. If it is omitted, the value is unchanged.'}
+        wait:
+          $ref: '#/components/schemas/Duration'
+          default: '0'
+          description: The maximum time to block until the candidate's state changes.
+    ReleaseRequest:
+      description: The parameters for releasing a lock or resigning from an election.
+      type: object
+      additionalProperties: false
+      properties:
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. It is required unless you send the `Sidelock-Lease` header.
+        token:
+          $ref: '#/components/schemas/Token'
+          description: The fencing token of the grant to release. It is required if the lease is explicit.
+        not_started:
+          type: boolean
+          default: false
+          description: Indicates that the job never started, so this grant does not count as an attempt of its round.
+        exit_code:
+          $ref: '#/components/schemas/ExitCode'
+          description: >-
+            The exit code of the round's job, where 0 marks the round as done. If it is omitted, the round counts as
+            lost.
+    ForceReleaseRequest:
+      description: The parameters for a forced release.
+      type: object
+      additionalProperties: false
+      required: [message]
+      properties:
+        message:
+          type: string
+          minLength: 1
+          maxLength: 256
+          description: >-
+            An explanation, which is recorded in the history. Unless `immediate` is set, it is also sent to the former
+            holder.
+        immediate:
+          type: boolean
+          default: false
+          description: >-
+            Make the resource available without waiting for the holder to stop. This is unsafe unless the holder is
+            known to be dead.
+    CreateLeaseRequest:
+      description: The parameters for creating an explicit lease.
+      type: object
+      additionalProperties: false
+      patternProperties: {^metadata\.: {type: string, description: 'One metadata entry, in a form or query string.'}}
+      properties:
+        owner: {$ref: '#/components/schemas/Owner'}
+        ttl: {$ref: '#/components/schemas/Duration', default: 15s, description: 'The time to live of the lease, from 1s to 24h.'}
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: >-
+            A new random ID that you generate to make retries safe. If it is omitted, the sidecar generates an ID.
+        metadata: {$ref: '#/components/schemas/Metadata'}
+    CampaignRequest:
+      description: The parameters for campaigning in an election.
+      type: object
+      additionalProperties: false
+      patternProperties: {^metadata\.: {type: string, description: 'One metadata entry, in a form or query string.'}}
+      properties:
+        owner: {$ref: '#/components/schemas/Owner'}
+        ttl: {$ref: '#/components/schemas/Duration', default: 15s, description: 'The time to live of the lease, from 1s to 24h.'}
+        value:
+          type: string
+          maxLength: 1024
+          description: The value to publish, such as the address at which clients can reach this candidate.
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: >-
+            The ID of an explicit lease, or a new random ID that you generate to make retries safe. If it is omitted,
+            the sidecar generates an ID.
+        metadata: {$ref: '#/components/schemas/Metadata'}
+    CampaignHoldRequest:
+      description: The parameters for campaigning with a hold.
+      type: object
+      additionalProperties: false
+      patternProperties: {^metadata\.: {type: string, description: 'One metadata entry, in a form or query string.'}}
+      properties:
+        owner: {$ref: '#/components/schemas/Owner'}
+        ttl: {$ref: '#/components/schemas/Duration', default: 15s, description: 'The time to live of the lease, from 1s to 24h.'}
+        wait:
+          $ref: '#/components/schemas/Duration'
+          description: How long to wait in the queue. By default, there is no limit.
+        value:
+          type: string
+          maxLength: 1024
+          description: The value to publish, such as the address at which clients can reach this candidate.
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: >-
+            A random ID that you generate, so that you can resume the hold. If it is omitted, the sidecar generates an
+            ID.
+        metadata: {$ref: '#/components/schemas/Metadata'}
+    PipelineRequest:
+      description: >-
+        One line that the client sends on a pipeline. Each operation accepts the parameters of the equivalent standalone
+        request.
+      type: object
+      additionalProperties: false
+      required: [id, op]
+      properties:
+        id: {type: integer, minimum: 1, description: A unique number for this request. Its response and events carry the same ID.}
+        op:
+          enum: [acquire, hold, resume, renew, release, keepalive, cancel]
+          description: >-
+            The operation. `acquire`, `renew` and `release` work like the standalone requests. `hold` acquires a lock or
+            campaigns, and the sidecar then renews and releases the lease as it does for a hold stream. `resume` takes
+            over a hold from a connection that has closed. `keepalive` lists the holds that were renewed since the
+            previous `keepalive`. `cancel` cancels a request that is waiting or holding.
+        kind:
+          enum: [lock, election]
+          default: lock
+          description: The kind of resource. `acquire` supports only locks; use `hold` to campaign.
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        value: {type: string, maxLength: 1024, description: 'The candidate''s value, for a `hold` in an election.'}
+        names:
+          $ref: '#/components/schemas/Names'
+          description: Several locks to use atomically instead of `name`, for `acquire`, `hold` and `resume`.
+        owner: {$ref: '#/components/schemas/Owner'}
+        ttl: {$ref: '#/components/schemas/Duration', description: 'The time to live of the lease, from 1s to 24h.'}
+        wait:
+          $ref: '#/components/schemas/Duration'
+          description: >-
+            How long to wait in the queue. By default, `acquire` does not wait, and `hold` waits indefinitely, or for 1m
+            if it has several names.
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. It is required for `renew`, `release` and `resume`.
+        limit: {type: integer, minimum: 1, maximum: 10000, description: 'The maximum number of holders, for a semaphore.'}
+        mode:
+          enum: [exclusive, shared]
+          description: '`exclusive` is equivalent to `limit=1`. `shared` imposes no limit of its own.'
+        round: {$ref: '#/components/schemas/RoundName'}
+        max_attempts: {type: integer, minimum: 1, maximum: 100, description: The maximum number of attempts for the round.}
+        next_run_in: {$ref: '#/components/schemas/Duration', description: The time until the next round is due.}
+        metadata: {$ref: '#/components/schemas/Metadata'}
+        token: {$ref: '#/components/schemas/Token', description: 'For `release`, the fencing token of the grant.'}
+        not_started: {type: boolean, description: 'For `release`, indicates that the round''s job never started.'}
+        exit_code: {$ref: '#/components/schemas/ExitCode', description: 'For `release`, the exit code of the round''s job.'}
+        request_id: {type: integer, minimum: 1, description: 'For `cancel`, the `id` of the request to cancel.'}
+    PipelineMessage:
+      description: >-
+        One line that the sidecar sends on a pipeline. It is either a response, which has a `status`, or an `event`
+        about a request that is waiting or holding.
       anyOf:
-        - type: object
+        - title: Grant
+          type: object
           required: [id, status, name, state, lease, owner, token, limit, ttl_ms, valid_for_ms]
           properties:
-            id: {$ref: '#/components/schemas/CallID'}
-            status: {enum: [200, 201]}
-            name: {$ref: '#/components/schemas/Name'}
-            names: {type: array, items: {$ref: '#/components/schemas/Name'}, description: All locks that were acquired at once.}
-            state: {type: string, x-extensible-enum: [held, leading]}
-            lease: {$ref: '#/components/schemas/LeaseID'}
-            owner: {$ref: '#/components/schemas/Owner'}
-            token: {$ref: '#/components/schemas/Token'}
+            id: {$ref: '#/components/schemas/RequestID'}
+            status: {enum: [200, 201], description: The HTTP status of the equivalent standalone request.}
+            name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+            names:
+              type: array
+              items: {$ref: '#/components/schemas/Name'}
+              description: All locks of the grant, if they were acquired together.
+            state:
+              type: string
+              x-extensible-enum: [held, leading]
+              description: '`held` for a lock, or `leading` for an election.'
+            lease:
+              $ref: '#/components/schemas/LeaseID'
+              description: The lease ID. Use it to renew and release, and keep it secret.
+            owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+            token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
             limit: {$ref: '#/components/schemas/HolderLimit'}
-            ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-            valid_for_ms: {$ref: '#/components/schemas/Milliseconds', description: Counts from when the call was sent.}
-        - type: object
+            ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+            valid_for_ms:
+              $ref: '#/components/schemas/Milliseconds'
+              description: How long the lease is guaranteed to remain valid, measured from when the request was sent.
+        - title: Release response
+          type: object
           required: [id, status, name, state]
           properties:
-            id: {$ref: '#/components/schemas/CallID'}
-            status: {const: 200}
-            name: {$ref: '#/components/schemas/Name'}
-            state: {const: released}
-        - type: object
+            id: {$ref: '#/components/schemas/RequestID'}
+            status: {const: 200, description: The HTTP status of the equivalent standalone request.}
+            name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+            state: {const: released, description: The result of the request.}
+        - title: Keepalive response
+          type: object
           required: [id, status, holds]
           properties:
-            id: {$ref: '#/components/schemas/CallID'}
-            status: {const: 200}
+            id: {$ref: '#/components/schemas/RequestID'}
+            status: {const: 200, description: The HTTP status of the equivalent standalone request.}
             holds:
               type: array
               items:
                 type: object
-                required: [valid_for_ms, calls]
+                required: [valid_for_ms, request_ids]
                 properties:
-                  valid_for_ms: {$ref: '#/components/schemas/Milliseconds', description: Counts from when `alive` was sent.}
-                  calls: {type: array, items: {$ref: '#/components/schemas/CallID'}}
-            draining: {type: boolean, description: The sidecar is stopping. Resume the holds through another one.}
-        - type: object
+                  valid_for_ms:
+                    $ref: '#/components/schemas/Milliseconds'
+                    description: >-
+                      How long these holds are guaranteed to remain valid, measured from when the `keepalive` request
+                      was sent.
+                  request_ids:
+                    type: array
+                    items: {$ref: '#/components/schemas/RequestID'}
+                    description: The IDs of the requests that created these holds.
+              description: >-
+                The holds that were renewed since the previous `keepalive`, batched by their remaining validity.
+            draining:
+              type: boolean
+              description: Indicates that the sidecar is shutting down. Resume your holds through another sidecar.
+        - title: Cancel response
+          type: object
           required: [id, status, found]
           properties:
-            id: {$ref: '#/components/schemas/CallID'}
-            status: {const: 200}
-            found: {type: boolean}
-        - type: object
+            id: {$ref: '#/components/schemas/RequestID'}
+            status: {const: 200, description: The HTTP status of the equivalent standalone request.}
+            found: {type: boolean, description: Whether a request with that ID was waiting or holding.}
+        - title: Event
+          type: object
           required: [id, event]
           properties:
-            id: {$ref: '#/components/schemas/CallID'}
-            event: {type: string, x-extensible-enum: [queued, jeopardy, lost, alive], description: '`alive` comes after 15 s without a line, with the id 0.'}
-            position: {type: integer, minimum: 1}
-            reason: {type: string}
-            why: {type: string, description: 'The reason given with a forced release, or why the sidecar did not renew the lease.'}
-        - type: object
+            id: {$ref: '#/components/schemas/RequestID'}
+            event:
+              type: string
+              x-extensible-enum: [queued, jeopardy, lost, keepalive]
+              description: >-
+                The type of the event. After 15s without output, the sidecar sends a `keepalive` event with the ID 0.
+            position: {type: integer, minimum: 1, description: 'For `queued`, the position in the queue, starting at 1.'}
+            reason:
+              type: string
+              description: For `jeopardy`, the error code of the last renewal. For `lost`, the cause of the loss.
+            message:
+              type: string
+              description: >-
+                The message of a forced release, or an explanation of why the sidecar did not renew the lease.
+        - title: Error
+          type: object
           required: [id, type, code, title, status, retryable, detail]
           properties:
-            id: {$ref: '#/components/schemas/CallID', description: 0 if the line has no valid one.}
-            type: {type: string, pattern: '^urn:sidelock:problem:[a-z_]+$'}
-            code: {type: string}
-            title: {type: string}
-            status: {type: integer, minimum: 400}
-            retryable: {type: boolean}
-            retry_after: {type: integer, minimum: 1, description: Seconds.}
-            detail: {type: string}
-            param: {type: string}
-            lease: {$ref: '#/components/schemas/LeaseID'}
-            queue_length: {type: integer, minimum: 0}
-            holders: {type: array, maxItems: 16, items: {$ref: '#/components/schemas/Holder'}}
-            reason: {$ref: '#/components/schemas/EndReason'}
-            ended_ago_ms: {$ref: '#/components/schemas/Milliseconds'}
-            why: {type: string}
-    CallID: {type: integer, minimum: 0}
+            id:
+              $ref: '#/components/schemas/RequestID'
+              description: The `id` of the request, or 0 if the request had no valid ID.
+            type:
+              type: string
+              pattern: '^urn:sidelock:problem:[a-z_]+$'
+              description: A URN that identifies the error. Its last part is the error code.
+            code: {type: string, description: The machine-readable error code.}
+            title: {type: string, description: 'A short, human-readable form of the code.'}
+            status: {type: integer, minimum: 400, description: The HTTP status of the equivalent standalone request.}
+            retryable: {type: boolean, description: Whether the same request may succeed later.}
+            retry_after: {type: integer, minimum: 1, description: The number of seconds to wait before retrying.}
+            detail: {type: string, description: A human-readable explanation of the error and how to resolve it.}
+            param: {type: string, description: The parameter that caused the error.}
+            lease: {$ref: '#/components/schemas/LeaseID', description: The lease ID with which to retry the request.}
+            queue_length: {type: integer, minimum: 0, description: The number of requests in the queue.}
+            holders:
+              type: array
+              maxItems: 16
+              items: {$ref: '#/components/schemas/Holder'}
+              description: Up to 16 current holders.
+            reason: {$ref: '#/components/schemas/EndReason', description: Why the lease is no longer valid.}
+            ended_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: The time since the lease became invalid.}
+            message: {type: string, description: The message of a forced release.}
+    RequestID:
+      description: The `id` of the pipelined request that this message refers to.
+      type: integer
+      minimum: 0
     LockHoldEvent:
+      description: An event on the hold stream of a lock.
       anyOf:
-        - type: object
+        - title: Queued
+          type: object
           required: [event, position, lease]
           properties:
-            event: {const: queued}
-            position: {type: integer, minimum: 1}
-            lease: {$ref: '#/components/schemas/LeaseID'}
-        - type: object
+            event: {const: queued, description: The type of the event.}
+            position: {type: integer, minimum: 1, description: 'The position in the queue, starting at 1.'}
+            lease:
+              $ref: '#/components/schemas/LeaseID'
+              description: The lease ID. Use it to renew and release, and keep it secret.
+        - title: Held
+          type: object
           required: [event, lease, token, ttl_ms, at_ms, valid_for_ms]
           properties:
-            event: {const: held}
-            lease: {$ref: '#/components/schemas/LeaseID'}
-            token: {$ref: '#/components/schemas/Token'}
-            ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-            at_ms: {$ref: '#/components/schemas/HoldAt'}
-            valid_for_ms: {$ref: '#/components/schemas/HoldValidFor'}
-        - $ref: '#/components/schemas/HoldSign'
+            event: {const: held, description: The type of the event.}
+            lease:
+              $ref: '#/components/schemas/LeaseID'
+              description: The lease ID. Use it to renew and release, and keep it secret.
+            token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
+            ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+            at_ms: {$ref: '#/components/schemas/HoldElapsed'}
+            valid_for_ms: {$ref: '#/components/schemas/HoldValidity'}
+        - {$ref: '#/components/schemas/HoldStatusEvent'}
     ElectionHoldEvent:
+      description: An event on the hold stream of an election.
       anyOf:
-        - type: object
+        - title: Standby
+          type: object
           required: [event, position, lease]
           properties:
-            event: {const: standby}
-            position: {type: integer, minimum: 1}
-            lease: {$ref: '#/components/schemas/LeaseID'}
-        - type: object
+            event: {const: standby, description: The type of the event.}
+            position: {type: integer, minimum: 1, description: 'The position in the queue, starting at 1.'}
+            lease:
+              $ref: '#/components/schemas/LeaseID'
+              description: The lease ID. Use it to renew and release, and keep it secret.
+        - title: Leading
+          type: object
           required: [event, lease, token, ttl_ms, at_ms, valid_for_ms]
           properties:
-            event: {const: leading}
-            lease: {$ref: '#/components/schemas/LeaseID'}
-            token: {$ref: '#/components/schemas/Token'}
-            ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-            at_ms: {$ref: '#/components/schemas/HoldAt'}
-            valid_for_ms: {$ref: '#/components/schemas/HoldValidFor'}
-        - $ref: '#/components/schemas/HoldSign'
-    HoldSign:
+            event: {const: leading, description: The type of the event.}
+            lease:
+              $ref: '#/components/schemas/LeaseID'
+              description: The lease ID. Use it to renew and release, and keep it secret.
+            token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
+            ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+            at_ms: {$ref: '#/components/schemas/HoldElapsed'}
+            valid_for_ms: {$ref: '#/components/schemas/HoldValidity'}
+        - {$ref: '#/components/schemas/HoldStatusEvent'}
+    HoldStatusEvent:
+      description: An event that can occur on any hold stream.
       anyOf:
-        - type: object
+        - title: Keepalive
+          type: object
           required: [event, at_ms, valid_for_ms]
           properties:
-            event: {const: alive}
-            at_ms: {$ref: '#/components/schemas/HoldAt'}
-            valid_for_ms: {$ref: '#/components/schemas/HoldValidFor'}
-        - type: object
+            event: {const: keepalive, description: Confirms that the hold is still valid.}
+            at_ms: {$ref: '#/components/schemas/HoldElapsed'}
+            valid_for_ms: {$ref: '#/components/schemas/HoldValidity'}
+        - title: Jeopardy
+          type: object
           required: [event, at_ms, valid_for_ms, reason]
           properties:
-            event: {const: jeopardy, description: 'The sidecar has not been able to renew, and half of the TTL is gone.'}
-            at_ms: {$ref: '#/components/schemas/HoldAt'}
-            valid_for_ms: {$ref: '#/components/schemas/HoldValidFor'}
-            reason: {type: string, description: The code of the last attempt to renew.}
-        - type: object
+            event:
+              const: jeopardy
+              description: The sidecar has been unable to renew the lease, and half of the TTL has elapsed.
+            at_ms: {$ref: '#/components/schemas/HoldElapsed'}
+            valid_for_ms: {$ref: '#/components/schemas/HoldValidity'}
+            reason: {type: string, description: The error code of the last renewal attempt.}
+        - title: Lost
+          type: object
           required: [event, reason]
           properties:
-            event: {const: lost, description: The stream ends.}
-            reason: {type: string, x-extensible-enum: [expired, released, disconnected, forced, cluster_replaced, stale_sidecar, wait_timeout, round_done, round_failed]}
-            why: {type: string, description: 'The reason given with a forced release, or why the sidecar did not renew the lease.'}
-        - $ref: '#/components/schemas/LaterEvent'
-    LaterEvent: {type: object, required: [event], description: An event that only a later release knows. Ignore it.}
-    HoldAt:
+            event:
+              const: lost
+              description: >-
+                The hold was lost or could not be granted. Stop working immediately. This is the last event of the
+                stream.
+            reason:
+              type: string
+              x-extensible-enum: [expired, released, disconnected, force_released, cluster_replaced, stale_node, wait_timeout, round_done, round_failed]
+              description: The cause of the loss.
+            message:
+              type: string
+              description: >-
+                The message of a forced release, or an explanation of why the sidecar did not renew the lease.
+        - {$ref: '#/components/schemas/UnknownEvent'}
+    UnknownEvent:
+      description: An event that a future release adds. Clients must ignore events that they do not recognize.
+      type: object
+      required: [event]
+    HoldElapsed:
+      description: The time in milliseconds from when the sidecar received the request until it wrote this event.
       type: integer
       minimum: 0
-      description: When this was written, counted from when the request for the stream reached the sidecar.
-    HoldValidFor:
-      type: integer
-      minimum: 0
+    HoldValidity:
       description: >-
-        How long the hold is certain from at_ms on. Unless more is said, stop at_ms + valid_for_ms after sending the request, whenever this arrives.
-    EventID: {type: string, pattern: '^[0-9]+\.[0-9]+$', description: 'Log index and ordinal; the same on every sidecar.'}
+        How long the hold is guaranteed to remain valid, in milliseconds from `at_ms`. Unless a later event sets a new
+        deadline, stop working `at_ms` + `valid_for_ms` after you sent the request, regardless of when this event
+        arrives.
+      type: integer
+      minimum: 0
+    EventID:
+      description: The ID of an event, made of a log index and an ordinal. An event has the same ID on every sidecar.
+      type: string
+      pattern: '^[0-9]+\.[0-9]+$'
     Event:
+      description: A message on the event stream.
       anyOf:
-        - $ref: '#/components/schemas/StateEvent'
-        - $ref: '#/components/schemas/ChangeEvent'
-        - $ref: '#/components/schemas/AliveEvent'
-        - $ref: '#/components/schemas/LaterEvent'
+        - {$ref: '#/components/schemas/StateEvent'}
+        - {$ref: '#/components/schemas/ChangeEvent'}
+        - {$ref: '#/components/schemas/KeepAliveEvent'}
+        - {$ref: '#/components/schemas/UnknownEvent'}
     StateEvent:
+      description: >-
+        A snapshot of the locks and elections that are in use. It replaces any state that the client has built from
+        earlier events.
       type: object
       required: [event, index, locks, elections, more]
       properties:
-        event: {const: state}
-        id: {$ref: '#/components/schemas/EventID', description: In the last part.}
-        index: {$ref: '#/components/schemas/LogIndex'}
-        locks: {type: array, items: {$ref: '#/components/schemas/Lock'}, description: Those in use.}
-        elections: {type: array, items: {$ref: '#/components/schemas/Election'}}
-        more: {type: boolean, description: Another part of the state follows.}
+        event: {const: state, description: The type of the event.}
+        id:
+          $ref: '#/components/schemas/EventID'
+          description: The ID from which to resume. Only the last part of a snapshot has it.
+        index: {$ref: '#/components/schemas/LogIndex', description: The log index of the snapshot.}
+        locks: {type: array, items: {$ref: '#/components/schemas/Lock'}, description: The locks that have holders or waiters.}
+        elections: {type: array, items: {$ref: '#/components/schemas/Election'}, description: The elections that have candidates.}
+        more: {type: boolean, description: Whether another part of the snapshot follows.}
     ChangeEvent:
+      description: A change to a lock or election.
       type: object
       required: [event, id, kind, name, owner, token, at, via_node]
       properties:
-        event: {type: string, x-extensible-enum: [granted, released, expired, disconnected, forced, queued, left, value_changed, freed, value_stored, value_deleted]}
+        event:
+          type: string
+          x-extensible-enum: [granted, released, expired, disconnected, force_released, queued, dequeued, value_changed, available, value_stored, value_deleted]
+          description: >-
+            The type of the change. `granted` reports a new holder or leader. `released`, `expired`, `disconnected` and
+            `force_released` report how a grant was given up or lost. `available` reports that a force-released grant no
+            longer blocks others. `queued` and `dequeued` report that a waiter joined or left the queue. `value_changed`
+            refers to a candidate's value, and `value_stored` and `value_deleted` to a lock's value.
         id: {$ref: '#/components/schemas/EventID'}
-        kind: {type: string, x-extensible-enum: [lock, election]}
-        name: {$ref: '#/components/schemas/Name'}
-        owner: {type: string, maxLength: 256, description: 'Empty if a value was written or deleted without `token`.'}
-        token: {type: [integer, 'null'], minimum: 1, maximum: 9007199254740991, description: 'Null for a waiter, and without an owner.'}
-        at: {type: string, format: date-time, pattern: 'Z$'}
-        via_node: {type: string}
-        value: {type: string, description: Of an election.}
-        waited_ms: {$ref: '#/components/schemas/Milliseconds', description: Of a grant.}
-        late_ms: {$ref: '#/components/schemas/Milliseconds', description: Of an expiry.}
-        reason: {type: string, description: Why a waiter left.}
-        why: {type: string, description: The reason given with a forced release.}
-        value_version: {$ref: '#/components/schemas/Version', description: 'Of a lock that has a value.'}
-        value_size: {type: integer, minimum: 0, description: 'In bytes, with `value_version`.'}
-    AliveEvent:
+        kind: {type: string, x-extensible-enum: [lock, election], description: Whether the resource is a lock or an election.}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        owner:
+          type: string
+          maxLength: 256
+          description: The owner of the holder or waiter. It is empty if a value was written or deleted without `token`.
+        token:
+          type: [integer, 'null']
+          minimum: 1
+          maximum: 9007199254740991
+          description: The fencing token of the grant. It is null for a waiter and for an event without an owner.
+        at: {type: string, format: date-time, pattern: Z$, description: The time of the event.}
+        via_node: {type: string, description: The node through which the request was made.}
+        value: {type: string, description: 'For an election, the candidate''s value.'}
+        waited_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: For `granted`, the time that the request spent in the queue.
+        expiry_delay_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: For `expired`, the time from the lease's deadline until the cluster applied the expiration.
+        reason: {type: string, description: 'For `dequeued`, why the waiter left the queue.'}
+        message: {type: string, description: The message of a forced release.}
+        value_version:
+          $ref: '#/components/schemas/Version'
+          description: The version of the lock's value, if the lock has one.
+        value_size: {type: integer, minimum: 0, description: The size of that value in bytes.}
+    KeepAliveEvent:
+      description: A heartbeat that the sidecar sends when the event stream has been idle for 15s.
       type: object
       required: [event, id, staleness_ms]
       properties:
-        event: {const: alive}
-        id: {$ref: '#/components/schemas/EventID'}
-        staleness_ms: {$ref: '#/components/schemas/Milliseconds'}
-
+        event: {const: keepalive, description: The type of the event.}
+        id: {$ref: '#/components/schemas/EventID', description: The ID from which to resume.}
+        staleness_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: An upper bound on how far the stream lags behind the cluster.
     LockGrant:
+      description: The response to acquiring or renewing a lock.
       type: object
       required: [name, state, lease, owner, token, limit, ttl_ms, valid_for_ms]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        names: {type: array, items: {$ref: '#/components/schemas/Name'}, description: All locks that were acquired at once.}
-        state: {const: held}
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        token: {$ref: '#/components/schemas/Token'}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock.}
+        names:
+          type: array
+          items: {$ref: '#/components/schemas/Name'}
+          description: All locks of the grant, if they were acquired together.
+        state: {const: held, description: The result of the request.}
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. Use it to renew and release, and keep it secret.
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
         limit: {$ref: '#/components/schemas/HolderLimit'}
-        ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-        valid_for_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Safe to rely on without asking anybody, counted from when the request was sent.'}
-    Released:
+        ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+        valid_for_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: >-
+            How long the lock is guaranteed to be yours without another renewal, measured from when you sent the
+            request.
+    ReleaseResponse:
+      description: The response to releasing a lock or resigning from an election.
       type: object
       required: [name, state]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        state: {const: released}
-    Forced:
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        state: {const: released, description: The result of the request.}
+    ForceReleaseResponse:
+      description: The response to a forced release.
       type: object
       required: [name, state, owner, token, free_in_ms]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        state: {const: forced}
-        owner: {$ref: '#/components/schemas/Owner'}
-        token: {$ref: '#/components/schemas/Token'}
-        free_in_ms: {$ref: '#/components/schemas/Milliseconds', description: 'The latest time. The former holder may release it before.'}
-    Past:
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        state: {const: force_released, description: The result of the request.}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner of the revoked grant.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
+        free_in_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The maximum time until the resource becomes available. The former holder may release it sooner.
+    HistoryEvent:
+      description: An event in the history of a lock or election.
       type: object
       required: [event, owner, token, at, ago_ms, via_node]
       properties:
-        event: {type: string, x-extensible-enum: [granted, released, expired, disconnected, forced, value_changed, value_stored, value_deleted]}
-        owner: {type: string, maxLength: 256, description: 'Empty if a value was written or deleted without `token`.'}
-        token: {type: integer, minimum: 0, maximum: 9007199254740991, description: 0 without an owner.}
-        at: {type: string, format: date-time, pattern: 'Z$'}
-        ago_ms: {$ref: '#/components/schemas/Milliseconds', description: By the wall clock of the sidecar asked.}
-        via_node: {type: string}
-        waited_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Of a grant and its end: how long the holder had waited before the grant.'}
-        held_ms: {$ref: '#/components/schemas/Milliseconds', description: Of an end.}
-        last_renewed_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Of an end: how long before it the lease was last renewed.'}
-        why: {type: string, description: The reason given with a forced release.}
-        value_version: {$ref: '#/components/schemas/Version', description: 'Of the value that the lock had then.'}
-        value_size: {type: integer, minimum: 0, description: 'In bytes, with `value_version`.'}
+        event:
+          type: string
+          x-extensible-enum: [granted, released, expired, disconnected, force_released, value_changed, value_stored, value_deleted]
+          description: The type of the event.
+        owner:
+          type: string
+          maxLength: 256
+          description: The owner of the grant. It is empty if a value was written or deleted without `token`.
+        token:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+          description: The fencing token of the grant, or 0 if the event has no owner.
+        at: {type: string, format: date-time, pattern: Z$, description: The time of the event.}
+        ago_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The time since the event, by the wall clock of the responding sidecar.
+        via_node: {type: string, description: The node through which the request was made.}
+        waited_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: >-
+            How long the holder waited before the grant. It is present for a grant and for its release or loss.
+        held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'For a release or loss, how long the grant lasted.'}
+        last_renewed_ago_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: For a release or loss, the time between the last renewal and the event.
+        message: {type: string, description: The message of a forced release.}
+        value_version:
+          $ref: '#/components/schemas/Version'
+          description: The version of the lock's value at the time of the event, if it had one.
+        value_size: {type: integer, minimum: 0, description: The size of that value in bytes.}
     History:
+      description: The retained events of a lock or election.
       type: object
-      required: [name, events, notable, index]
+      required: [name, events, abnormal_events, index]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        events: {type: array, maxItems: 32, items: {$ref: '#/components/schemas/Past'}}
-        notable: {type: array, maxItems: 32, items: {$ref: '#/components/schemas/Past'}}
-        index: {$ref: '#/components/schemas/LogIndex'}
-    Leading:
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        events:
+          type: array
+          maxItems: 32
+          items: {$ref: '#/components/schemas/HistoryEvent'}
+          description: The most recent events, oldest first.
+        abnormal_events:
+          type: array
+          maxItems: 32
+          items: {$ref: '#/components/schemas/HistoryEvent'}
+          description: >-
+            The most recent events other than grants, ordinary releases, and writes or deletions of the lock's value,
+            oldest first.
+        index:
+          $ref: '#/components/schemas/LogIndex'
+          description: The log index of the last change. Pass it as `index` in a blocking query.
+    LeaderHealthResponse:
+      description: Confirms that a candidate on this sidecar is the leader.
       type: object
       required: [name, leading, token, valid_for_ms]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        leading: {const: true}
-        token: {$ref: '#/components/schemas/Token'}
-        valid_for_ms: {$ref: '#/components/schemas/Milliseconds'}
+        name: {$ref: '#/components/schemas/Name', description: The name of the election.}
+        leading: {const: true, description: Indicates that the candidate is the leader.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
+        valid_for_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: How long the leadership is guaranteed to remain valid.
     Holder:
-      description: As shown in a refusal.
+      description: A holder of a lock, as listed in error responses and with values.
       type: object
       required: [owner, token, limit, held_ms, expires_in_ms, metadata]
       properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        token: {$ref: '#/components/schemas/Token'}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
         limit: {$ref: '#/components/schemas/HolderLimit'}
-        held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Since the grant, by the wall clock.'}
-        expires_in_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Until its deadline, if it is not renewed.'}
+        held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'The time since the grant, by the wall clock.'}
+        expires_in_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The time until the lease expires unless it is renewed.
         metadata: {$ref: '#/components/schemas/Metadata'}
-        ended: {$ref: '#/components/schemas/EndReason', description: 'Why its lease has ended, where only its place is still taken.'}
+        end_reason:
+          $ref: '#/components/schemas/EndReason'
+          description: >-
+            Why the grant is no longer valid. It is present only if the grant was revoked but still blocks other
+            requests.
     HolderDetail:
+      description: A holder of a lock, with details about its grant.
       type: object
       required: [owner, token, limit, held_ms, expires_in_ms, metadata, granted_at, last_renewed_ago_ms, via_node]
       properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        token: {$ref: '#/components/schemas/Token'}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
         limit: {$ref: '#/components/schemas/HolderLimit'}
-        held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Since the grant, by the wall clock.'}
-        expires_in_ms: {$ref: '#/components/schemas/Milliseconds'}
+        held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'The time since the grant, by the wall clock.'}
+        expires_in_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The time until the lease expires unless it is renewed.
         metadata: {$ref: '#/components/schemas/Metadata'}
-        granted_at: {type: string, format: date-time, pattern: 'Z$', description: 'By the Raft leader''s wall clock; it decides nothing.'}
-        last_renewed_ago_ms: {$ref: '#/components/schemas/Milliseconds'}
-        via_node: {type: string, description: The sidecar that it came through.}
-        ended: {$ref: '#/components/schemas/EndReason'}
+        granted_at:
+          type: string
+          format: date-time
+          pattern: Z$
+          description: >-
+            The time of the grant, by the Raft leader's wall clock. It is informational and has no effect on expiration.
+        last_renewed_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: The time since the lease was last renewed.}
+        via_node: {type: string, description: The node through which the request was made.}
+        end_reason:
+          $ref: '#/components/schemas/EndReason'
+          description: >-
+            Why the grant is no longer valid. It is present only if the grant was revoked but still blocks other
+            requests.
     Waiter:
+      description: A request in the queue of a lock.
       type: object
       required: [owner, limit, waited_ms]
       properties:
-        owner: {$ref: '#/components/schemas/Owner'}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
         limit: {$ref: '#/components/schemas/HolderLimit'}
-        waited_ms: {$ref: '#/components/schemas/Milliseconds'}
+        waited_ms: {$ref: '#/components/schemas/Milliseconds', description: The time spent in the queue so far.}
     Lock:
+      description: The state of a lock.
       type: object
       required: [name, state, limit, holders, queue, index]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        state: {type: string, x-extensible-enum: [held, free], description: 'Held by anyone, or free.'}
-        limit: {$ref: '#/components/schemas/HolderLimit', description: The strictest of its holders.}
-        holders: {type: array, items: {$ref: '#/components/schemas/HolderDetail'}}
-        queue: {type: array, items: {$ref: '#/components/schemas/Waiter'}}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock.}
+        state:
+          type: string
+          x-extensible-enum: [held, free]
+          description: '`held` if the lock has at least one holder, and `free` otherwise.'
+        limit:
+          $ref: '#/components/schemas/HolderLimit'
+          description: The lowest limit among the current holders, or null for no limit.
+        holders:
+          type: array
+          items: {$ref: '#/components/schemas/HolderDetail'}
+          description: The current holders. At most 1,000 are returned, or about 256 KiB.
+        queue:
+          type: array
+          items: {$ref: '#/components/schemas/Waiter'}
+          description: The waiting requests, in queue order. At most 1,000 are returned, or about 256 KiB.
         round: {$ref: '#/components/schemas/Round'}
-        value_version: {$ref: '#/components/schemas/Version', description: 'Of its value, if it has one.'}
-        value_size: {type: integer, minimum: 0, description: 'In bytes, with `value_version`.'}
-        index: {$ref: '#/components/schemas/LogIndex', description: 'Of the last change of holders, queue or value; renewals are none.'}
+        value_version:
+          $ref: '#/components/schemas/Version'
+          description: The version of the lock's value, if the lock has one.
+        value_size: {type: integer, minimum: 0, description: The size of that value in bytes.}
+        index:
+          $ref: '#/components/schemas/LogIndex'
+          description: >-
+            The log index of the last change to the holders, the queue or the value. Renewals do not change it. Pass it
+            as `index` in a blocking query.
     LockSummary:
+      description: A lock as it appears in a list.
       type: object
       required: [name, state, limit, holders, holder_count, queue_length, index]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        state: {type: string, x-extensible-enum: [held, free]}
-        limit: {$ref: '#/components/schemas/HolderLimit'}
-        holders: {type: array, maxItems: 16, items: {$ref: '#/components/schemas/HolderDetail'}}
-        holder_count: {type: integer, minimum: 0}
-        queue_length: {type: integer, minimum: 0}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock.}
+        state:
+          type: string
+          x-extensible-enum: [held, free]
+          description: '`held` if the lock has at least one holder, and `free` otherwise.'
+        limit:
+          $ref: '#/components/schemas/HolderLimit'
+          description: The lowest limit among the current holders, or null for no limit.
+        holders:
+          type: array
+          maxItems: 16
+          items: {$ref: '#/components/schemas/HolderDetail'}
+          description: Up to 16 current holders.
+        holder_count: {type: integer, minimum: 0, description: The total number of holders.}
+        queue_length: {type: integer, minimum: 0, description: The number of requests in the queue.}
         round: {$ref: '#/components/schemas/Round'}
-        value_version: {$ref: '#/components/schemas/Version', description: 'Of its value, if it has one.'}
-        value_size: {type: integer, minimum: 0, description: 'In bytes, with `value_version`.'}
-        index: {$ref: '#/components/schemas/LogIndex'}
+        value_version:
+          $ref: '#/components/schemas/Version'
+          description: The version of the lock's value, if the lock has one.
+        value_size: {type: integer, minimum: 0, description: The size of that value in bytes.}
+        index:
+          $ref: '#/components/schemas/LogIndex'
+          description: The log index of the last change. Pass it as `index` in a blocking query.
     Round:
-      description: 'The round that runs under the lock, or else the last one.'
+      description: The round that is running under a lock, or the most recent round if none is running.
       type: object
-      required: [name, state, run, owner, via_node, began_at, took_ms]
+      required: [name, state, attempt, owner, via_node, started_at, duration_ms]
       properties:
         name: {$ref: '#/components/schemas/RoundName'}
-        state: {type: string, x-extensible-enum: [running, done, failed, lost], description: 'Lost: its holder died, lost the lock, or released it without `exit`.'}
-        exit: {$ref: '#/components/schemas/ExitCode'}
-        run: {type: integer, minimum: 1, description: 'The number of its last run, of which the other fields tell.'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        via_node: {type: string, description: The sidecar that it came through.}
-        began_at: {type: string, format: date-time, pattern: 'Z$'}
-        took_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Until now, if it runs.'}
-        failed_on: {type: string, description: The owner of the run before that.}
-        next_at: {type: string, format: date-time, pattern: 'Z$', description: 'When the next round is due, if a request said so.'}
+        state:
+          type: string
+          x-extensible-enum: [running, done, failed, lost]
+          description: >-
+            The state of the round. `lost` means that the holder crashed, lost the lock, or released it without
+            `exit_code`.
+        exit_code:
+          $ref: '#/components/schemas/ExitCode'
+          description: The exit code of the latest attempt, if it reported one.
+        attempt:
+          type: integer
+          minimum: 1
+          description: The number of the latest attempt, starting at 1. The other fields describe this attempt.
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        via_node: {type: string, description: The node through which the request was made.}
+        started_at: {type: string, format: date-time, pattern: Z$, description: The time at which the attempt started.}
+        duration_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The duration of the attempt, or the time elapsed so far if it is still running.
+        previous_owner: {type: string, description: The owner of the previous attempt.}
+        next_run_at:
+          type: string
+          format: date-time
+          pattern: Z$
+          description: When the next round is due, if a request specified `next_run_in`.
     LockList:
+      description: One page of locks.
       type: object
       required: [locks, next]
       properties:
-        locks: {type: array, items: {$ref: '#/components/schemas/LockSummary'}}
-        next: {type: [string, 'null'], description: 'Give it as `after` for the next page; null is the end.'}
-
-    Held:
+        locks: {type: array, items: {$ref: '#/components/schemas/LockSummary'}, description: 'The locks, sorted by name.'}
+        next:
+          type: [string, 'null']
+          description: The value to pass as `after` to get the next page, or null on the last page.
+    HeldClaim:
+      description: A lock that a lease holds, or an election that it leads.
       type: object
       required: [name, token]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        token: {$ref: '#/components/schemas/Token'}
-    Waits:
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
+    PendingClaim:
+      description: A lock or election that a lease is waiting for.
       type: object
       required: [kind, name]
       properties:
-        kind: {type: string, x-extensible-enum: [lock, election]}
-        name: {$ref: '#/components/schemas/Name'}
-        position: {type: integer, minimum: 1, description: 'In line. Only the answer to GET has it.'}
+        kind: {type: string, x-extensible-enum: [lock, election], description: Whether the resource is a lock or an election.}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        position:
+          type: integer
+          minimum: 1
+          description: The position in the queue, starting at 1. It is present only in the response to a `GET` request.
     LeaseGrant:
+      description: The response to creating or renewing a lease.
       type: object
-      required: [lease, owner, ttl_ms, valid_for_ms, locks, elections, waits]
+      required: [lease, owner, ttl_ms, valid_for_ms, locks, elections, waiting]
       properties:
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-        valid_for_ms: {$ref: '#/components/schemas/Milliseconds'}
-        locks: {type: array, items: {$ref: '#/components/schemas/Held'}}
-        elections: {type: array, items: {$ref: '#/components/schemas/Held'}, description: Those that it leads.}
-        waits: {type: array, items: {$ref: '#/components/schemas/Waits'}}
-    LeaseReleased:
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. Use it to renew and release, and keep it secret.
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+        valid_for_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: How long the lease is guaranteed to remain valid, measured from when the request was sent.
+        locks: {type: array, items: {$ref: '#/components/schemas/HeldClaim'}, description: The locks that the lease holds.}
+        elections:
+          type: array
+          items: {$ref: '#/components/schemas/HeldClaim'}
+          description: The elections that the lease leads.
+        waiting:
+          type: array
+          items: {$ref: '#/components/schemas/PendingClaim'}
+          description: The locks and elections that the lease is waiting for.
+    LeaseReleaseResponse:
+      description: The response to releasing a lease.
       type: object
       required: [lease, state]
       properties:
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        state: {const: released}
+        lease: {$ref: '#/components/schemas/LeaseID', description: The ID of the released lease.}
+        state: {const: released, description: The result of the request.}
     Lease:
+      description: The state of a lease.
       type: object
-      required: [lease, explicit, owner, ttl_ms, expires_in_ms, metadata, locks, elections, waits]
+      required: [lease, explicit, owner, ttl_ms, expires_in_ms, metadata, locks, elections, waiting]
       properties:
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        explicit: {type: boolean, description: 'Made by POST /v1/leases, not by an acquire or a campaign.'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-        expires_in_ms: {$ref: '#/components/schemas/Milliseconds', description: 'For people. A read renews nothing, so this is not safe to act on.'}
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. Use it to renew and release, and keep it secret.
+        explicit:
+          type: boolean
+          description: Whether the lease was created with `POST /v1/leases`, rather than by an acquire or a campaign.
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+        expires_in_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: >-
+            The time until the lease expires. It is informational: a read does not renew the lease, so do not use it as
+            a deadline for your work.
         metadata: {$ref: '#/components/schemas/Metadata'}
-        locks: {type: array, items: {$ref: '#/components/schemas/Held'}}
-        elections: {type: array, items: {$ref: '#/components/schemas/Held'}}
-        waits: {type: array, items: {$ref: '#/components/schemas/Waits'}}
-
-    StoreValue:
+        locks: {type: array, items: {$ref: '#/components/schemas/HeldClaim'}, description: The locks that the lease holds.}
+        elections:
+          type: array
+          items: {$ref: '#/components/schemas/HeldClaim'}
+          description: The elections that the lease leads.
+        waiting:
+          type: array
+          items: {$ref: '#/components/schemas/PendingClaim'}
+          description: The locks and elections that the lease is waiting for.
+    PutValueRequest:
+      description: The parameters for writing a value. Exactly one of `value` and `value_base64` is required.
       type: object
       additionalProperties: false
       properties:
-        value: {type: string, description: 'Text of up to 32 KiB. Give this or `value_base64`.'}
-        value_base64: {type: string, contentEncoding: base64, description: Any bytes.}
-        flags: {type: string, pattern: '^[0-9]+$', default: '0', description: 'The number that Consul''s API returns as `Flags`. It is a string because it can exceed 2^53.'}
-        token: {$ref: '#/components/schemas/Token', description: 'Only while the grant with this fencing token holds the lock.'}
-        version: {$ref: '#/components/schemas/Version', description: 'Only if the value has this version; 0: only if there is none. With `token`, after a deletion during that grant, it must be the version of the deletion.'}
-    DeleteValue:
+        value: {type: string, description: 'The value as text, up to 32 KiB.'}
+        value_base64: {type: string, contentEncoding: base64, description: 'The value in base64, for binary data.'}
+        flags:
+          type: string
+          pattern: '^[0-9]+$'
+          default: '0'
+          description: >-
+            An opaque number that the Consul API returns as `Flags`. It is a string because it can exceed 2^53.
+        token:
+          $ref: '#/components/schemas/Token'
+          description: Write only if the grant with this fencing token still holds the lock.
+        version:
+          $ref: '#/components/schemas/Version'
+          description: >-
+            Write only if the value has this version. 0 requires that there is no value. If you pass `token` and the
+            value was deleted during that grant, pass the version of the deletion instead of 0.
+    DeleteValueRequest:
+      description: The parameters for deleting a value.
       type: object
       additionalProperties: false
       properties:
-        token: {$ref: '#/components/schemas/Token', description: 'Only while the grant with this fencing token holds the lock.'}
-        version: {$ref: '#/components/schemas/Version', description: Only if the value has this version.}
-    Version: {type: integer, minimum: 0, maximum: 9007199254740991}
+        token:
+          $ref: '#/components/schemas/Token'
+          description: Delete only if the grant with this fencing token still holds the lock.
+        version: {$ref: '#/components/schemas/Version', description: Delete only if the value has this version.}
+    Version:
+      description: The version of a value. It increases with every write in the cluster and is never reused.
+      type: integer
+      minimum: 0
+      maximum: 9007199254740991
     Value:
+      description: The value of a lock.
       type: object
       required: [name, version, size, written_at, holders]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        value: {type: string, description: Omitted if the value is no valid UTF-8.}
-        value_base64: {type: string, contentEncoding: base64, description: 'In place of `value`, if that is omitted.'}
-        version: {$ref: '#/components/schemas/Version', description: 'It rises with each write in the group, and never comes back.'}
-        size: {type: integer, minimum: 0, description: In bytes.}
-        written_at: {type: string, format: date-time, pattern: 'Z$'}
-        holders: {type: array, items: {$ref: '#/components/schemas/Holder'}, description: Of the lock.}
-        flags: {type: string, pattern: '^[0-9]+$', description: 'The `Flags` of Consul''s API. Omitted if 0.'}
-        ephemeral: {type: boolean, description: 'The value is deleted when the current grant ends. Only Consul sessions write such values.'}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock.}
+        value: {type: string, description: The value as text. It is omitted if the value is not valid UTF-8.}
+        value_base64:
+          type: string
+          contentEncoding: base64
+          description: The value in base64. It is present only if `value` is omitted.
+        version:
+          $ref: '#/components/schemas/Version'
+          description: The version of the value. It increases with every write in the cluster and is never reused.
+        size: {type: integer, minimum: 0, description: The size of the value in bytes.}
+        written_at: {type: string, format: date-time, pattern: Z$, description: The time of the last write.}
+        holders: {type: array, items: {$ref: '#/components/schemas/Holder'}, description: The current holders of the lock.}
+        flags: {type: string, pattern: '^[0-9]+$', description: The `Flags` of the Consul API. It is omitted if it is 0.}
+        ephemeral:
+          type: boolean
+          description: >-
+            Whether the value will be deleted when the current grant is released or lost. Only Consul sessions write
+            such values.
     ValueList:
+      description: One page of values.
       type: object
       required: [values, next]
       properties:
-        values: {type: array, items: {$ref: '#/components/schemas/Value'}}
-        next: {type: [string, 'null']}
-    ValueStored:
+        values: {type: array, items: {$ref: '#/components/schemas/Value'}, description: 'The values, sorted by name.'}
+        next:
+          type: [string, 'null']
+          description: The value to pass as `after` to get the next page, or null on the last page.
+    PutValueResponse:
+      description: The response to writing a value.
       type: object
       required: [name, state, version, size]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        state: {const: stored}
-        version: {$ref: '#/components/schemas/Version'}
-        size: {type: integer, minimum: 0}
-    ValueDeleted:
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock.}
+        state: {const: stored, description: The result of the request.}
+        version: {$ref: '#/components/schemas/Version', description: The new version of the value.}
+        size: {type: integer, minimum: 0, description: The size of the value in bytes.}
+    DeleteValueResponse:
+      description: The response to deleting a value.
       type: object
       required: [name, state]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        state: {const: deleted}
-        version: {$ref: '#/components/schemas/Version', description: 'Only with `token`: the version that the next conditional write under this grant must name.'}
-
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock.}
+        state: {const: deleted, description: The result of the request.}
+        version:
+          $ref: '#/components/schemas/Version'
+          description: >-
+            The version that the next conditional write under this grant must specify. It is present only if the request
+            had a `token`.
     Candidacy:
+      description: The response to campaigning or to renewing a candidacy.
       type: object
       required: [name, state, lease, owner, value, token, ttl_ms, valid_for_ms, position]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
-        state: {type: string, x-extensible-enum: [leading, standby]}
-        lease: {$ref: '#/components/schemas/LeaseID'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        value: {type: string}
-        token: {type: [integer, 'null'], minimum: 1, maximum: 9007199254740991, description: Null for a standby.}
-        ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-        valid_for_ms: {$ref: '#/components/schemas/Milliseconds'}
-        position: {type: integer, minimum: 0, description: 'In line, from 1; 0 leads.'}
+        name: {$ref: '#/components/schemas/Name', description: The name of the election.}
+        state:
+          type: string
+          x-extensible-enum: [leading, standby]
+          description: Whether the candidate is the leader or a standby.
+        lease:
+          $ref: '#/components/schemas/LeaseID'
+          description: The lease ID. Use it to renew and release, and keep it secret.
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        value: {type: string, description: The value that the candidate publishes.}
+        token:
+          type: [integer, 'null']
+          minimum: 1
+          maximum: 9007199254740991
+          description: The fencing token of the leader, or null for a standby.
+        ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+        valid_for_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: How long the lease is guaranteed to remain valid, measured from when the request was sent.
+        position: {type: integer, minimum: 0, description: 'The position in the queue, starting at 1, or 0 for the leader.'}
     Leader:
+      description: The leader of an election, or null if the election has no leader.
       type: [object, 'null']
       required: [owner, value, token, held_ms, expires_in_ms, metadata, granted_at, last_renewed_ago_ms, via_node]
       properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        value: {type: string}
-        token: {$ref: '#/components/schemas/Token'}
-        held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'Since the grant, by the wall clock.'}
-        expires_in_ms: {$ref: '#/components/schemas/Milliseconds'}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        value: {type: string, description: The value that the leader publishes.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
+        held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'The time since the grant, by the wall clock.'}
+        expires_in_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The time until the lease expires unless it is renewed.
         metadata: {$ref: '#/components/schemas/Metadata'}
-        granted_at: {type: string, format: date-time, pattern: 'Z$'}
-        last_renewed_ago_ms: {$ref: '#/components/schemas/Milliseconds'}
-        via_node: {type: string}
-        ended: {$ref: '#/components/schemas/EndReason'}
+        granted_at:
+          type: string
+          format: date-time
+          pattern: Z$
+          description: >-
+            The time of the grant, by the Raft leader's wall clock. It is informational and has no effect on expiration.
+        last_renewed_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: The time since the lease was last renewed.}
+        via_node: {type: string, description: The node through which the request was made.}
+        end_reason:
+          $ref: '#/components/schemas/EndReason'
+          description: >-
+            Why the grant is no longer valid. It is present only if the grant was revoked but still blocks other
+            requests.
     Candidate:
+      description: A standby that is waiting to become the leader.
       type: object
       required: [owner, value, waited_ms, metadata, via_node]
       properties:
-        owner: {$ref: '#/components/schemas/Owner'}
-        value: {type: string}
-        waited_ms: {$ref: '#/components/schemas/Milliseconds'}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        value: {type: string, description: The value that the candidate publishes.}
+        waited_ms: {$ref: '#/components/schemas/Milliseconds', description: The time spent in the queue so far.}
         metadata: {$ref: '#/components/schemas/Metadata'}
-        via_node: {type: string}
+        via_node: {type: string, description: The node through which the request was made.}
     Election:
+      description: The state of an election.
       type: object
       required: [name, leader, candidates, index]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
+        name: {$ref: '#/components/schemas/Name', description: The name of the election.}
         leader: {$ref: '#/components/schemas/Leader'}
-        candidates: {type: array, items: {$ref: '#/components/schemas/Candidate'}, description: 'Standing in line, in order; not the leader.'}
-        index: {$ref: '#/components/schemas/LogIndex'}
+        candidates:
+          type: array
+          items: {$ref: '#/components/schemas/Candidate'}
+          description: The standbys, in queue order. The leader is not included.
+        index:
+          $ref: '#/components/schemas/LogIndex'
+          description: The log index of the last change. Pass it as `index` in a blocking query.
     ElectionSummary:
+      description: An election as it appears in a list.
       type: object
       required: [name, leader, candidate_count, index]
       properties:
-        name: {$ref: '#/components/schemas/Name'}
+        name: {$ref: '#/components/schemas/Name', description: The name of the election.}
         leader: {$ref: '#/components/schemas/Leader'}
-        candidate_count: {type: integer, minimum: 0}
-        index: {$ref: '#/components/schemas/LogIndex'}
+        candidate_count: {type: integer, minimum: 0, description: The number of standbys.}
+        index:
+          $ref: '#/components/schemas/LogIndex'
+          description: The log index of the last change. Pass it as `index` in a blocking query.
     ElectionList:
+      description: One page of elections.
       type: object
       required: [elections, next]
       properties:
-        elections: {type: array, items: {$ref: '#/components/schemas/ElectionSummary'}}
-        next: {type: [string, 'null']}
-
+        elections:
+          type: array
+          items: {$ref: '#/components/schemas/ElectionSummary'}
+          description: The elections, sorted by name.
+        next:
+          type: [string, 'null']
+          description: The value to pass as `after` to get the next page, or null on the last page.
     ClientList:
+      description: The holds and waiting requests on one sidecar.
       type: object
       required: [clients, total, in_jeopardy, lost]
       properties:
-        clients: {type: array, items: {$ref: '#/components/schemas/ConnectedClient'}}
-        total: {type: integer, minimum: 0}
-        in_jeopardy: {type: integer, minimum: 0}
-        lost: {type: array, maxItems: 100, items: {$ref: '#/components/schemas/Loss'}, description: 'What holds that were open here lost, since this process started: the latest, and the last one first.'}
-    Loss:
+        clients:
+          type: array
+          items: {$ref: '#/components/schemas/ConnectedClient'}
+          description: The open holds and waiting requests.
+        total:
+          type: integer
+          minimum: 0
+          description: The total number of holds and waiting requests, including those that do not fit on the page.
+        in_jeopardy: {type: integer, minimum: 0, description: The number of holds in jeopardy.}
+        lost:
+          type: array
+          maxItems: 100
+          items: {$ref: '#/components/schemas/LostGrant'}
+          description: The holds that were most recently lost on this sidecar since it started, newest first.
+    LostGrant:
+      description: A hold that was lost.
       type: object
-      required: [kind, name, owner, token, reason, why, not_renewed, lost_ago_ms]
+      required: [kind, name, owner, token, reason, message, renew_error, lost_ago_ms]
       properties:
-        kind: {type: string, x-extensible-enum: [lock, election]}
-        name: {$ref: '#/components/schemas/Name'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        token: {type: integer, minimum: 1, maximum: 9007199254740991}
-        reason: {type: string, description: As the hold stream said it.}
-        why: {type: [string, 'null'], description: 'The reason given with a forced release, or why the sidecar did not renew the lease.'}
-        not_renewed: {type: [string, 'null'], description: 'Why it could not be renewed when that was last tried: an error code.'}
-        lost_ago_ms: {$ref: '#/components/schemas/Milliseconds'}
+        kind: {type: string, x-extensible-enum: [lock, election], description: Whether the resource is a lock or an election.}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        token: {type: integer, minimum: 1, maximum: 9007199254740991, description: The fencing token of the grant.}
+        reason: {type: string, description: 'The cause of the loss, as reported in the `lost` event of the hold.'}
+        message:
+          type: [string, 'null']
+          description: The message of a forced release, or an explanation of why the sidecar did not renew the lease.
+        renew_error: {type: [string, 'null'], description: 'The error code of the last renewal attempt, if it failed.'}
+        lost_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: The time since the loss.}
     ConnectedClient:
+      description: An open hold or a waiting request.
       type: object
       required: [kind, name, owner, state, stream, position, token, ttl_ms, valid_for_ms, jeopardy, reason]
       properties:
-        kind: {type: string, x-extensible-enum: [lock, election]}
-        name: {$ref: '#/components/schemas/Name'}
-        owner: {$ref: '#/components/schemas/Owner'}
-        state: {type: string, x-extensible-enum: [held, leading, queued, standby]}
-        stream: {type: boolean, description: 'It is a hold, and ends with its stream; otherwise a request waits.'}
-        position: {type: integer, minimum: 0, description: 'In line, from 1, when that was last learnt; 0 of a holder.'}
-        token: {type: [integer, 'null'], minimum: 1, maximum: 9007199254740991}
-        ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-        valid_for_ms: {type: [integer, 'null'], minimum: 0, description: How long it is surely held. Null while it waits.}
-        jeopardy: {type: boolean, description: It could not be renewed for half of its TTL.}
-        reason: {type: [string, 'null'], description: 'Why it could not be renewed when that was last tried: an error code.'}
-
-    Role: {type: string, x-extensible-enum: [voter, spare, agent], description: 'A voter votes, a spare replicates and is ready to replace one, an agent only forwards and keeps leases.'}
+        kind: {type: string, x-extensible-enum: [lock, election], description: Whether the resource is a lock or an election.}
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
+        state:
+          type: string
+          x-extensible-enum: [held, leading, queued, standby]
+          description: '`held` or `queued` for a lock, and `leading` or `standby` for an election.'
+        stream: {type: boolean, description: 'True for a hold, which lasts as long as its stream. False for a waiting request.'}
+        position:
+          type: integer
+          minimum: 0
+          description: The last known position in the queue, starting at 1, or 0 for a holder.
+        token:
+          type: [integer, 'null']
+          minimum: 1
+          maximum: 9007199254740991
+          description: The fencing token of the grant, or null while the client is waiting.
+        ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The time to live of the lease.}
+        valid_for_ms:
+          type: [integer, 'null']
+          minimum: 0
+          description: >-
+            How long the grant is guaranteed to remain valid, in milliseconds, or null while the client is waiting.
+        jeopardy: {type: boolean, description: Whether the sidecar has been unable to renew the lease for half of its TTL.}
+        reason: {type: [string, 'null'], description: 'The error code of the last renewal attempt, if it failed.'}
+    Role:
+      description: >-
+        The role of a node. A `voter` replicates the log and counts toward the quorum. A `non-voter` replicates the log
+        and can replace a voter. A `proxy` has no replica; it forwards requests and renews its clients' leases.
+      type: string
+      x-extensible-enum: [voter, non-voter, proxy]
     Member:
+      description: A node in the cluster.
       type: object
       required: [name, id, address, role, zone, healthy, last_contact_ms, version]
       properties:
-        name: {type: string}
-        id: {type: string}
-        address: {type: [string, 'null']}
+        name: {type: string, description: The name of the node.}
+        id: {type: string, description: The ID of the node.}
+        address: {type: [string, 'null'], description: 'The peer address of the node, if it is known.'}
         role: {$ref: '#/components/schemas/Role'}
-        zone: {type: [string, 'null'], description: What fails together with it; null where nothing was said.}
-        healthy: {type: boolean}
-        last_contact_ms: {type: [integer, 'null'], minimum: 0, description: 'Null: never, or not known on this node.'}
-        version: {type: [string, 'null']}
+        zone: {type: [string, 'null'], description: 'The failure domain of the node, or null if none is configured.'}
+        healthy: {type: boolean, description: Whether the node is healthy.}
+        last_contact_ms:
+          type: [integer, 'null']
+          minimum: 0
+          description: >-
+            The time in milliseconds since the last contact with the node. It is null if there has been no contact or
+            the responding sidecar does not know.
+        version: {type: [string, 'null'], description: 'The sidelock version of the node, if it is known.'}
     MemberRef:
+      description: Identifies a node. It is null if the node is not known.
       type: [object, 'null']
       required: [name, id, address]
       properties:
-        name: {type: string}
-        id: {type: string}
-        address: {type: [string, 'null']}
+        name: {type: string, description: The name of the node.}
+        id: {type: string, description: The ID of the node.}
+        address: {type: [string, 'null'], description: 'The peer address of the node, if it is known.'}
     Cluster:
+      description: One sidecar's most recent view of the cluster.
       type: object
       required: [id, name, node, members, raft_leader, term, commit_index, applied_index, failure_tolerance, feature_level, health]
       properties:
-        id: {type: [string, 'null'], description: Of the group; null until there is one.}
-        name: {type: [string, 'null'], description: 'Of the group, from --cluster-name or the certificate of this sidecar; null without one.'}
-        node: {$ref: '#/components/schemas/Self'}
-        members: {type: array, items: {$ref: '#/components/schemas/Member'}, description: 'All sidecars of the group, agents too.'}
-        raft_leader: {$ref: '#/components/schemas/MemberRef'}
-        term: {type: integer, minimum: 0}
-        commit_index: {$ref: '#/components/schemas/LogIndex'}
-        applied_index: {$ref: '#/components/schemas/LogIndex'}
-        failure_tolerance: {type: integer, description: How many more voters may be lost; negative without a majority.}
-        feature_level: {type: integer, minimum: 0, description: 'Which features the group uses; 0 if this sidecar does not know it. It rises after an upgrade of all sidecars.'}
+        id: {type: [string, 'null'], description: 'The ID of the cluster, or null until it is bootstrapped.'}
+        name:
+          type: [string, 'null']
+          description: >-
+            The name of the cluster, from `--cluster-name` or this sidecar's certificate, or null if it has no name.
+        node: {$ref: '#/components/schemas/NodeInfo'}
+        members:
+          type: array
+          items: {$ref: '#/components/schemas/Member'}
+          description: All nodes in the cluster, including proxies.
+        raft_leader: {$ref: '#/components/schemas/MemberRef', description: 'The Raft leader, or null if none is known.'}
+        term: {type: integer, minimum: 0, description: The current Raft term.}
+        commit_index:
+          $ref: '#/components/schemas/LogIndex'
+          description: The index of the last log entry that is known to be committed.
+        applied_index: {$ref: '#/components/schemas/LogIndex', description: The index of the last log entry that was applied.}
+        failure_tolerance:
+          type: integer
+          description: >-
+            How many more voters can fail before the cluster loses quorum. It is negative if quorum is already lost.
+        feature_level:
+          type: integer
+          minimum: 0
+          description: >-
+            The feature level of the cluster, which increases after all nodes have been upgraded. It is 0 if this
+            sidecar does not know it.
         health: {$ref: '#/components/schemas/Health'}
     Health:
+      description: >-
+        The health of the cluster as seen by the responding sidecar. `sidelock status` prints the same information.
       type: object
-      description: How the group is, as the sidecar that answers sees it. `sidelock status` prints the same.
-      required: [state, says, grants, causes, notes]
+      required: [state, message, available, causes, notes]
       properties:
-        state: {type: string, x-extensible-enum: [healthy, at_risk, full, stopped], description: 'At risk: locks are granted, and the next failure can end that. Full: a limit is reached, and only held locks can be renewed. Stopped: this sidecar grants and renews nothing now.'}
-        says: {type: string, description: 'The state, and what it means for locks.'}
-        grants: {type: boolean, description: Whether this sidecar can grant locks now.}
-        causes: {type: array, items: {type: string}, description: 'What is wrong and what to do, worst first.'}
-        notes: {type: array, items: {type: string}, description: What is worth knowing and is no fault.}
-    Self:
+        state:
+          type: string
+          x-extensible-enum: [healthy, degraded, full, unavailable]
+          description: >-
+            `healthy` means that no action is needed. `degraded` means that locks are being granted, but the next
+            failure could cause an outage. `full` means that a limit has been reached, and only locks that are already
+            held can be renewed. `unavailable` means that this sidecar cannot currently grant or renew locks.
+        message: {type: string, description: A summary of the state and its effect on locks.}
+        available: {type: boolean, description: Whether this sidecar can currently grant locks.}
+        causes: {type: array, items: {type: string}, description: 'The problems and their remedies, most severe first.'}
+        notes: {type: array, items: {type: string}, description: Informational messages that do not indicate a fault.}
+    NodeInfo:
+      description: The node that sent the response.
       type: object
-      description: The sidecar that answers.
-      required: [name, id, role, version, data_dir, troubles]
+      required: [name, id, role, version, data_dir, alarms]
       properties:
-        name: {type: string}
-        id: {type: string}
-        role: {oneOf: [{$ref: '#/components/schemas/Role'}, {type: 'null'}], description: Null before it has joined the group.}
-        version: {type: [string, 'null']}
-        data_dir: {type: [string, 'null'], description: 'Data directory on its machine, for `sidelock release --force`.'}
-        troubles: {type: array, items: {type: string}, description: 'What an operator must put right on this sidecar, such as a wrong clock or a deleted data directory.'}
-    ChangeLimits:
+        name: {type: string, description: The name of the node.}
+        id: {type: string, description: The ID of the node.}
+        role:
+          oneOf: [{$ref: '#/components/schemas/Role'}, {type: 'null'}]
+          description: The role of the node, or null until it has joined the cluster.
+        version: {type: [string, 'null'], description: The sidelock version of the node.}
+        data_dir:
+          type: [string, 'null']
+          description: >-
+            The path of the node's data directory. `sidelock release --force` uses it to find the admin socket.
+        alarms:
+          type: array
+          items: {type: string}
+          description: >-
+            Problems on this node that need an operator, such as an incorrect clock or a deleted data directory.
+    UpdateLimitsRequest:
+      description: The cluster limits to change. Omitted limits keep their current values.
       type: object
       additionalProperties: false
       properties:
-        max_leases: {type: integer, minimum: 100, maximum: 1000000}
-        max_state_mib: {type: integer, minimum: 1, maximum: 1024, description: 'Size of names, owners, metadata and values.'}
-        min_ttl: {$ref: '#/components/schemas/Duration', description: 'Shortest TTL of new leases, from 1s to 10s. The `--raft-timing` of the group may need more than 1s.'}
+        max_leases: {type: integer, minimum: 100, maximum: 1000000, description: The maximum number of leases.}
+        max_state_mib:
+          type: integer
+          minimum: 1
+          maximum: 1024
+          description: The maximum total size of names, owners, metadata and values, in MiB.
+        min_ttl:
+          $ref: '#/components/schemas/Duration'
+          description: >-
+            The minimum TTL of new leases, from 1s to 10s. The cluster's `--raft-timing` may require more than 1s.
     Limits:
+      description: The cluster-wide limits.
       type: object
       required: [max_leases, max_state_mib, min_ttl_ms]
       properties:
-        max_leases: {type: integer}
-        max_state_mib: {type: integer}
-        min_ttl_ms: {$ref: '#/components/schemas/Milliseconds'}
-    Removed:
+        max_leases: {type: integer, description: The maximum number of leases.}
+        max_state_mib: {type: integer, description: 'The maximum total size of names, owners, metadata and values, in MiB.'}
+        min_ttl_ms: {$ref: '#/components/schemas/Milliseconds', description: The minimum TTL of new leases.}
+    RemoveMemberResponse:
+      description: The response to removing a member. It describes the member as it was before the removal.
       type: object
       required: [state, name, id, address, role, healthy]
       properties:
-        state: {const: removed}
-        name: {type: string, description: The ID where the name is not known here.}
-        id: {type: string}
-        address: {type: [string, 'null']}
-        role: {oneOf: [{$ref: '#/components/schemas/Role'}, {type: 'null'}], description: What it had; null where that was not known here.}
-        healthy: {type: boolean, description: 'Whether it was heard of: if it runs it goes on as an agent.'}
-    RaftLeader:
+        state: {const: removed, description: The result of the request.}
+        name: {type: string, description: 'The name of the member, or its ID if this sidecar does not know the name.'}
+        id: {type: string, description: The ID of the member.}
+        address: {type: [string, 'null'], description: 'The peer address of the member, if it is known.'}
+        role:
+          oneOf: [{$ref: '#/components/schemas/Role'}, {type: 'null'}]
+          description: The role that the member had, or null if this sidecar did not know it.
+        healthy:
+          type: boolean
+          description: Whether the member was healthy. A removed member that is still running continues as a proxy.
+    RaftLeaderResponse:
+      description: The Raft leader as last known to the responding sidecar.
       type: object
       required: [raft_leader, term]
       properties:
-        raft_leader: {$ref: '#/components/schemas/MemberRef'}
-        term: {type: integer, minimum: 0}
-
-    Index:
+        raft_leader: {$ref: '#/components/schemas/MemberRef', description: The Raft leader.}
+        term: {type: integer, minimum: 0, description: The current Raft term.}
+    IndexResponse:
+      description: Describes a sidecar and the endpoints that it supports.
       type: object
-      required: [service, version, node, docs, try, calls]
+      required: [service, version, node, docs, example, endpoints]
       properties:
-        service: {const: sidelock}
-        version: {type: string}
-        node: {type: string}
-        docs: {type: string}
-        try: {type: string}
-        calls: {type: array, items: {$ref: '#/components/schemas/Call'}}
-    Call:
+        service: {const: sidelock, description: Identifies the service.}
+        version: {type: string, description: The sidelock version of the sidecar.}
+        node: {type: string, description: The name of the node.}
+        docs: {type: string, description: The path of the OpenAPI specification.}
+        example: {type: string, description: A curl command that acquires a lock through this sidecar.}
+        endpoints:
+          type: array
+          items: {$ref: '#/components/schemas/Endpoint'}
+          description: The endpoints that the sidecar supports.
+    Endpoint:
+      description: An endpoint of the API.
       type: object
-      required: [method, path, does, params]
+      required: [method, path, description, params]
       properties:
-        method: {type: string}
-        path: {type: string}
-        does: {type: string}
-        params: {type: array, items: {type: string}, description: 'Parameters that this sidecar knows. Calls of Consul''s API list none.'}
-    Live:
+        method: {type: string, description: The HTTP method.}
+        path: {type: string, description: The path template.}
+        description: {type: string, description: A short description of the endpoint.}
+        params:
+          type: array
+          items: {type: string}
+          description: The parameters that this sidecar accepts. The list is empty for Consul-compatible endpoints.
+    LivenessResponse:
+      description: The response to a successful liveness check.
       type: object
       required: [live]
-      properties: {live: {const: true}}
-    Ready:
+      properties:
+        live: {const: true, description: Indicates that the process is responsive.}
+    ReadinessResponse:
+      description: The response to a successful readiness check.
       type: object
       required: [ready]
-      properties: {ready: {const: true}}
-
+      properties:
+        ready: {const: true, description: Indicates that the sidecar is ready.}
     ConsulSessions:
+      description: A list with at most one session, in Consul's format.
       type: array
       maxItems: 1
       items:
         type: object
         required: [ID, Name, Node, LockDelay, Behavior, TTL, NodeChecks, ServiceChecks, CreateIndex, ModifyIndex]
         properties:
-          ID: {type: string, format: uuid}
-          Name: {type: string}
-          Node: {type: string, minLength: 1}
-          LockDelay: {type: integer, minimum: 0, description: In nanoseconds.}
-          Behavior: {type: string, x-extensible-enum: [release, delete]}
-          TTL: {type: string, description: As it was asked for.}
-          NodeChecks: {type: array, items: {const: serfHealth}}
-          ServiceChecks: {type: 'null'}
-          CreateIndex: {type: integer, minimum: 1}
-          ModifyIndex: {type: integer, minimum: 1}
+          ID: {type: string, format: uuid, description: The ID of the session.}
+          Name: {type: string, description: The name given when the session was created.}
+          Node: {type: string, minLength: 1, description: The node name of the session.}
+          LockDelay: {type: integer, minimum: 0, description: The lock-delay in nanoseconds.}
+          Behavior:
+            type: string
+            x-extensible-enum: [release, delete]
+            description: What happens to the session's keys when it is invalidated.
+          TTL: {type: string, description: The TTL as it was requested.}
+          NodeChecks: {type: array, items: {const: serfHealth}, description: Included for compatibility with Consul clients.}
+          ServiceChecks: {type: 'null', description: Included for compatibility with Consul clients.}
+          CreateIndex: {type: integer, minimum: 1, description: 'A constant, included for compatibility with Consul clients.'}
+          ModifyIndex: {type: integer, minimum: 1, description: An index that changes only when the session is invalidated.}
     ConsulKeys:
+      description: A list of key names or key entries, in Consul's format.
       type: array
       minItems: 1
       items:
         anyOf:
-          - {type: string}
-          - type: object
+          - {title: Key name, type: string}
+          - title: Key entry
+            type: object
             required: [LockIndex, Key, Flags, Value, CreateIndex, ModifyIndex]
             properties:
-              LockIndex: {description: The fencing token; 0 if no session holds the key., type: integer, minimum: 0}
-              Key: {type: string}
-              Flags: {type: integer, minimum: 0}
-              Value: {type: [string, 'null'], contentEncoding: base64}
-              Session: {type: string, format: uuid}
-              CreateIndex: {type: integer, minimum: 1}
-              ModifyIndex: {type: integer, minimum: 1}
-
+              LockIndex: {type: integer, minimum: 0, description: 'The fencing token, or 0 if no session holds the key.'}
+              Key: {type: string, description: The name of the key.}
+              Flags: {type: integer, minimum: 0, description: The opaque number that is stored with the value.}
+              Value: {type: [string, 'null'], contentEncoding: base64, description: 'The value, or null if the key has none.'}
+              Session: {type: string, format: uuid, description: The ID of the session that holds the key.}
+              CreateIndex: {type: integer, minimum: 1, description: The index at which the key was created.}
+              ModifyIndex:
+                type: integer
+                minimum: 1
+                description: The index at which the key was last modified. Pass it as `cas` in a conditional write.
     Problem:
-      description: A problem document (RFC 9457).
+      description: The body of an error response, which is a problem document (RFC 9457).
       type: object
       required: [type, code, title, status, retryable, detail]
       properties:
-        type: {type: string, pattern: '^urn:sidelock:problem:[a-z_]+$'}
-        code: {type: string}
-        title: {type: string}
-        status: {type: integer}
-        retryable: {type: boolean, description: The same call may succeed later.}
-        detail: {type: string, description: What is wrong and what to do.}
-        param: {type: string, description: The parameter at fault.}
-        lease: {$ref: '#/components/schemas/LeaseID', description: To repeat the call with.}
-        queue_length: {type: integer, minimum: 0}
-        holders: {type: array, maxItems: 16, items: {$ref: '#/components/schemas/Holder'}}
-        reason: {$ref: '#/components/schemas/EndReason', description: Why the lease ended.}
-        ended_ago_ms: {$ref: '#/components/schemas/Milliseconds'}
-        why: {type: string, description: The reason given with a forced release.}
-        version: {$ref: '#/components/schemas/Version', description: 'That the value has now, if it was not the one that the request names. Omitted if there is no value, unless `deleted` is set.'}
-        deleted: {type: boolean, description: 'The value was deleted during the grant of the `token`. `version` is that of the deletion, and the write must name it.'}
+        type:
+          type: string
+          pattern: '^urn:sidelock:problem:[a-z_]+$'
+          description: A URN that identifies the error. Its last part is the error code.
+        code: {type: string, description: The machine-readable error code.}
+        title: {type: string, description: 'A short, human-readable form of the code.'}
+        status: {type: integer, description: The HTTP status.}
+        retryable: {type: boolean, description: Whether the same request may succeed later.}
+        detail: {type: string, description: A human-readable explanation of the error and how to resolve it.}
+        param: {type: string, description: The parameter that caused the error.}
+        lease: {$ref: '#/components/schemas/LeaseID', description: The lease ID with which to retry the request.}
+        queue_length: {type: integer, minimum: 0, description: The number of requests in the queue.}
+        holders: {type: array, maxItems: 16, items: {$ref: '#/components/schemas/Holder'}, description: Up to 16 current holders.}
+        reason: {$ref: '#/components/schemas/EndReason', description: Why the lease is no longer valid.}
+        ended_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: The time since the lease became invalid.}
+        message: {type: string, description: The message of a forced release.}
+        version:
+          $ref: '#/components/schemas/Version'
+          description: >-
+            For `version_mismatch`, the current version of the value. It is omitted if there is no value, unless
+            `deleted` is set.
+        deleted:
+          type: boolean
+          description: >-
+            Indicates that the value was deleted during the grant that `token` identifies. `version` is then the version
+            of the deletion, which the write must specify.
+      examples:
+        - type: 'urn:sidelock:problem:lock_held'
+          code: lock_held
+          title: lock held
+          status: 423
+          retryable: true
+          detail: 'pass wait=30s to queue for the lock, or retry later'
+          queue_length: 0
+          holders: [{owner: web-0, token: 1763846400000041, limit: 1, held_ms: 5000, expires_in_ms: 55000, metadata: {}}]

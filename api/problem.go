@@ -1,8 +1,8 @@
 package api
 
-// ProblemType is the prefix of the Type of every [Problem], and is followed by the error code. The type is an
+// ProblemTypePrefix is the prefix of the Type of every [Problem], and is followed by the error code. The type is an
 // identifier, not a URL that can be fetched.
-const ProblemType = "urn:sidelock:problem:"
+const ProblemTypePrefix = "urn:sidelock:problem:"
 
 // Problem is the body of an error response, a problem document (RFC 9457).
 type Problem struct {
@@ -18,7 +18,7 @@ type Problem struct {
 	Holders     []Holder      `json:"holders,omitzero"`
 	Reason      string        `json:"reason,omitzero"` // why the lease is no longer valid
 	EndedAgo    *Milliseconds `json:"ended_ago_ms,omitzero"`
-	Why         string        `json:"why,omitzero"`     // message given with a forced release
+	Message     string        `json:"message,omitzero"` // message given with a forced release
 	Version     uint64        `json:"version,omitzero"` // current version after a version mismatch; zero if there is no value
 	// Deleted reports that the value was deleted during the caller's grant. Version then identifies the deletion.
 	Deleted bool `json:"deleted,omitzero"`
@@ -26,82 +26,82 @@ type Problem struct {
 
 // Error codes. openapi.yaml lists the HTTP status of each.
 const (
-	InvalidRequest       = "invalid_request"
-	InvalidName          = "invalid_name"
-	InvalidTTL           = "invalid_ttl"
-	InvalidWait          = "invalid_wait"
-	InvalidLease         = "invalid_lease"
-	InvalidLimit         = "invalid_limit"
-	InvalidMode          = "invalid_mode"
-	InvalidOwner         = "invalid_owner"
-	InvalidRound         = "invalid_round"
-	InvalidMetadata      = "invalid_metadata"
-	InvalidValue         = "invalid_value"
-	InvalidToken         = "invalid_token"
-	InvalidReason        = "invalid_reason"
-	InvalidConsistency   = "invalid_consistency"
-	Unauthenticated      = "unauthenticated"
-	Forbidden            = "forbidden"
-	HostNotAllowed       = "host_not_allowed"
-	CrossOrigin          = "cross_origin"
-	NotFound             = "not_found"
-	NoSuchMember         = "no_such_member"
-	NoValue              = "no_value"
-	MethodNotAllowed     = "method_not_allowed"
-	NotHolder            = "not_holder"
-	TokenRequired        = "token_required"
-	NotAMember           = "not_a_member"
-	LastVoter            = "last_voter"
-	NoMajorityLeft       = "no_majority_left"
-	LeaseEnded           = "lease_ended"
-	StaleToken           = "stale_token"
-	ValueChanged         = "value_changed"
-	BodyTooLarge         = "body_too_large"
-	UnsupportedMediaType = "unsupported_media_type"
-	LeaseMismatch        = "lease_mismatch"
-	LockHeld             = "lock_held"
-	WaitTimeout          = "wait_timeout"
-	RoundDone            = "round_done"
-	RoundFailed          = "round_failed"
-	TooManyWaiters       = "too_many_waiters"
-	TooManyLeases        = "too_many_leases"
-	QuotaExceeded        = "quota_exceeded"
-	ValuesFull           = "values_full"
-	SidecarFull          = "sidecar_full"
-	Overloaded           = "overloaded"
-	Internal             = "internal"
-	NoLeader             = "no_leader"
-	NoQuorum             = "no_quorum"
-	NotReady             = "not_ready"
-	Draining             = "draining"
-	NotLeading           = "not_leading"
-	OutcomeUnknown       = "outcome_unknown" // retry the request with the same lease ID
+	CodeInvalidRequest       = "invalid_request"
+	CodeInvalidName          = "invalid_name"
+	CodeInvalidTTL           = "invalid_ttl"
+	CodeInvalidWait          = "invalid_wait"
+	CodeInvalidLease         = "invalid_lease"
+	CodeInvalidLimit         = "invalid_limit"
+	CodeInvalidMode          = "invalid_mode"
+	CodeInvalidOwner         = "invalid_owner"
+	CodeInvalidRound         = "invalid_round"
+	CodeInvalidMetadata      = "invalid_metadata"
+	CodeInvalidValue         = "invalid_value"
+	CodeInvalidToken         = "invalid_token"
+	CodeInvalidMessage       = "invalid_message"
+	CodeInvalidConsistency   = "invalid_consistency"
+	CodeUnauthenticated      = "unauthenticated"
+	CodeForbidden            = "forbidden"
+	CodeHostNotAllowed       = "host_not_allowed"
+	CodeCrossOrigin          = "cross_origin"
+	CodeNotFound             = "not_found"
+	CodeNoSuchMember         = "no_such_member"
+	CodeNoValue              = "no_value"
+	CodeMethodNotAllowed     = "method_not_allowed"
+	CodeNotHolder            = "not_holder"
+	CodeTokenRequired        = "token_required"
+	CodeNotAMember           = "not_a_member"
+	CodeLastVoter            = "last_voter"
+	CodeWouldLoseQuorum      = "would_lose_quorum"
+	CodeLeaseEnded           = "lease_ended"
+	CodeStaleToken           = "stale_token"
+	CodeVersionMismatch      = "version_mismatch"
+	CodeBodyTooLarge         = "body_too_large"
+	CodeUnsupportedMediaType = "unsupported_media_type"
+	CodeLeaseMismatch        = "lease_mismatch"
+	CodeLockHeld             = "lock_held"
+	CodeWaitTimeout          = "wait_timeout"
+	CodeRoundDone            = "round_done"
+	CodeRoundFailed          = "round_failed"
+	CodeTooManyWaiters       = "too_many_waiters"
+	CodeTooManyLeases        = "too_many_leases"
+	CodeQuotaExceeded        = "quota_exceeded"
+	CodeValueQuotaExceeded   = "value_quota_exceeded"
+	CodeTooManyRequests      = "too_many_requests"
+	CodeOverloaded           = "overloaded"
+	CodeInternal             = "internal"
+	CodeNoLeader             = "no_leader"
+	CodeNoQuorum             = "no_quorum"
+	CodeNotReady             = "not_ready"
+	CodeDraining             = "draining"
+	CodeNotLeader            = "not_leader"
+	CodeOutcomeUnknown       = "outcome_unknown" // retry the request with the same lease ID
 )
 
-// Index is the response to GET /.
-type Index struct {
-	Service string `json:"service"` // always "sidelock"
-	Version string `json:"version"`
-	Node    string `json:"node"`
-	Docs    string `json:"docs"`
-	Try     string `json:"try"`
-	Calls   []Call `json:"calls"`
+// IndexResponse is the response to GET /.
+type IndexResponse struct {
+	Service   string     `json:"service"` // always "sidelock"
+	Version   string     `json:"version"`
+	Node      string     `json:"node"`
+	Docs      string     `json:"docs"`
+	Example   string     `json:"example"`
+	Endpoints []Endpoint `json:"endpoints"`
 }
 
-// Call describes one API endpoint.
-type Call struct {
-	Method string   `json:"method"`
-	Path   string   `json:"path"`
-	Does   string   `json:"does"`
-	Params []string `json:"params"` // parameters that the sidecar accepts
+// Endpoint describes one API endpoint.
+type Endpoint struct {
+	Method      string   `json:"method"`
+	Path        string   `json:"path"`
+	Description string   `json:"description"`
+	Params      []string `json:"params"` // parameters that the sidecar accepts
 }
 
-// Live is the response to /livez.
-type Live struct {
+// LivenessResponse is the response to /livez.
+type LivenessResponse struct {
 	Live bool `json:"live"` // always true
 }
 
-// Ready is the response to /readyz.
-type Ready struct {
+// ReadinessResponse is the response to /readyz.
+type ReadinessResponse struct {
 	Ready bool `json:"ready"` // always true
 }

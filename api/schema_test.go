@@ -17,18 +17,62 @@ import (
 
 // goTypes maps each response schema to its Go type.
 var goTypes = map[string]any{
-	"LockGrant": api.LockGrant{}, "Released": api.Released{}, "Forced": api.Forced{},
-	"Lock": api.Lock{}, "LockSummary": api.Lock{}, "LockList": api.LockList{}, "Holder": api.Holder{}, "HolderDetail": api.Holder{},
-	"Waiter": api.Waiter{}, "Round": api.Round{}, "History": api.History{}, "Past": api.Past{},
-	"Value": api.Value{}, "ValueList": api.ValueList{}, "ValueStored": api.ValueStored{}, "ValueDeleted": api.ValueDeleted{},
-	"Candidacy": api.Candidacy{}, "Election": api.Election{}, "ElectionSummary": api.Election{}, "ElectionList": api.ElectionList{},
-	"Leader": api.Leader{}, "Candidate": api.Candidate{}, "Leading": api.Leading{},
-	"LeaseGrant": api.LeaseGrant{}, "Lease": api.Lease{}, "LeaseReleased": api.LeaseReleased{}, "Held": api.Held{}, "Waits": api.Waits{},
-	"ClientList": api.ClientList{}, "ConnectedClient": api.ConnectedClient{}, "Loss": api.Loss{},
-	"LockHoldEvent": api.HoldEvent{}, "ElectionHoldEvent": api.HoldEvent{}, "HoldSign": api.HoldEvent{},
-	"StateEvent": api.StateEvent{}, "ChangeEvent": api.ChangeEvent{}, "AliveEvent": api.AliveEvent{},
-	"Cluster": api.Cluster{}, "Health": api.Health{}, "Self": api.Self{}, "Member": api.Member{}, "MemberRef": api.MemberRef{}, "RaftLeader": api.RaftLeader{},
-	"Removed": api.Removed{}, "Limits": api.Limits{}, "Problem": api.Problem{}, "Index": api.Index{}, "Call": api.Call{}, "Live": api.Live{}, "Ready": api.Ready{},
+	"LockGrant":            api.LockGrant{},
+	"ReleaseResponse":      api.ReleaseResponse{},
+	"ForceReleaseResponse": api.ForceReleaseResponse{},
+	"Lock":                 api.Lock{},
+	"LockSummary":          api.Lock{},
+	"LockList":             api.LockList{},
+	"Holder":               api.Holder{},
+	"HolderDetail":         api.Holder{},
+	"Waiter":               api.Waiter{},
+	"Round":                api.Round{},
+	"History":              api.History{},
+	"HistoryEvent":         api.HistoryEvent{},
+
+	"Value":               api.Value{},
+	"ValueList":           api.ValueList{},
+	"PutValueResponse":    api.PutValueResponse{},
+	"DeleteValueResponse": api.DeleteValueResponse{},
+
+	"Candidacy":            api.Candidacy{},
+	"Election":             api.Election{},
+	"ElectionSummary":      api.Election{},
+	"ElectionList":         api.ElectionList{},
+	"Leader":               api.Leader{},
+	"Candidate":            api.Candidate{},
+	"LeaderHealthResponse": api.LeaderHealthResponse{},
+
+	"LeaseGrant":           api.LeaseGrant{},
+	"Lease":                api.Lease{},
+	"LeaseReleaseResponse": api.LeaseReleaseResponse{},
+	"HeldClaim":            api.HeldClaim{},
+	"PendingClaim":         api.PendingClaim{},
+	"ClientList":           api.ClientList{},
+	"ConnectedClient":      api.ConnectedClient{},
+	"LostGrant":            api.LostGrant{},
+
+	"LockHoldEvent":     api.HoldEvent{},
+	"ElectionHoldEvent": api.HoldEvent{},
+	"HoldStatusEvent":   api.HoldEvent{},
+	"StateEvent":        api.StateEvent{},
+	"ChangeEvent":       api.ChangeEvent{},
+	"KeepAliveEvent":    api.KeepAliveEvent{},
+
+	"Cluster":              api.Cluster{},
+	"Health":               api.Health{},
+	"NodeInfo":             api.NodeInfo{},
+	"Member":               api.Member{},
+	"MemberRef":            api.MemberRef{},
+	"RaftLeaderResponse":   api.RaftLeaderResponse{},
+	"RemoveMemberResponse": api.RemoveMemberResponse{},
+	"Limits":               api.Limits{},
+
+	"Problem":           api.Problem{},
+	"IndexResponse":     api.IndexResponse{},
+	"Endpoint":          api.Endpoint{},
+	"LivenessResponse":  api.LivenessResponse{},
+	"ReadinessResponse": api.ReadinessResponse{},
 }
 
 // schema is the part of a JSON schema that is compared with a Go type.
@@ -69,7 +113,7 @@ func (all schemas) variants(s schema) (list []schema) {
 		return []schema{s}
 	}
 	for _, one := range slices.Concat(s.OneOf, s.AnyOf) {
-		if refName(one.Ref) != "LaterEvent" {
+		if refName(one.Ref) != "UnknownEvent" {
 			list = append(list, all.variants(one)...)
 		}
 	}

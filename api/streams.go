@@ -12,7 +12,7 @@ type HoldEvent struct {
 	At       *Milliseconds `json:"at_ms,omitzero"`        // time from the request to this event
 	ValidFor *Milliseconds `json:"valid_for_ms,omitzero"` // measured from At
 	Reason   string        `json:"reason,omitzero"`
-	Why      string        `json:"why,omitzero"`
+	Message  string        `json:"message,omitzero"`
 }
 
 // StateEvent is an event stream message that carries the current state. A large state is split across several
@@ -28,26 +28,26 @@ type StateEvent struct {
 
 // ChangeEvent is an event stream message that reports a change to a lock or election.
 type ChangeEvent struct {
-	Event   string        `json:"event"`
-	ID      string        `json:"id"`
-	Kind    string        `json:"kind"` // lock, election
-	Name    string        `json:"name"`
-	Owner   string        `json:"owner"`
-	Token   *uint64       `json:"token"` // null for a waiter
-	At      time.Time     `json:"at"`
-	ViaNode string        `json:"via_node"`
-	Value   *string       `json:"value,omitzero"`     // elections only
-	Waited  *Milliseconds `json:"waited_ms,omitzero"` // grants only
-	Late    *Milliseconds `json:"late_ms,omitzero"`   // expirations only
-	Reason  string        `json:"reason,omitzero"`    // why a waiter was dequeued
-	Why     string        `json:"why,omitzero"`       // message given with a forced release
+	Event       string        `json:"event"`
+	ID          string        `json:"id"`
+	Kind        string        `json:"kind"` // lock, election
+	Name        string        `json:"name"`
+	Owner       string        `json:"owner"`
+	Token       *uint64       `json:"token"` // null for a waiter
+	At          time.Time     `json:"at"`
+	ViaNode     string        `json:"via_node"`
+	Value       *string       `json:"value,omitzero"`           // elections only
+	Waited      *Milliseconds `json:"waited_ms,omitzero"`       // grants only
+	ExpiryDelay *Milliseconds `json:"expiry_delay_ms,omitzero"` // expirations only
+	Reason      string        `json:"reason,omitzero"`          // why a waiter was dequeued
+	Message     string        `json:"message,omitzero"`         // message given with a forced release
 
 	*ValueInfo // nil unless the lock has a value
 }
 
-// AliveEvent is the keepalive message that is sent when the event stream has been idle for a while.
-type AliveEvent struct {
-	Event     string       `json:"event"` // always "alive"
+// KeepAliveEvent is the keepalive message that is sent when the event stream has been idle for a while.
+type KeepAliveEvent struct {
+	Event     string       `json:"event"` // always "keepalive"
 	ID        string       `json:"id"`
 	Staleness Milliseconds `json:"staleness_ms"`
 }

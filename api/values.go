@@ -27,7 +27,7 @@ func (v *Value) Data() []byte {
 	return v.Base64
 }
 
-// ValueInfo describes a lock's value without its content. It is embedded in [Lock], [Past] and [ChangeEvent].
+// ValueInfo describes a lock's value without its content. It is embedded in [Lock], [HistoryEvent] and [ChangeEvent].
 type ValueInfo struct {
 	Version uint64 `json:"value_version"`
 	Size    int    `json:"value_size"` // in bytes
@@ -40,16 +40,16 @@ type ValueList struct {
 	Next   *string `json:"next"`
 }
 
-// ValueStored is the response to writing a value.
-type ValueStored struct {
+// PutValueResponse is the response to writing a value.
+type PutValueResponse struct {
 	Name    string `json:"name"`
 	State   string `json:"state"` // always "stored"
 	Version uint64 `json:"version"`
 	Size    int    `json:"size"`
 }
 
-// ValueDeleted is the response to deleting a value.
-type ValueDeleted struct {
+// DeleteValueResponse is the response to deleting a value.
+type DeleteValueResponse struct {
 	Name  string `json:"name"`
 	State string `json:"state"` // always "deleted"
 	// Version is set if the request had a token. The next conditional write under that grant must specify this

@@ -24,13 +24,14 @@ import (
 // Exit codes. Scripts rely on these values. Like a shell, a command that runs a child process exits with the child's
 // exit code.
 const (
-	ExitOK      = 0
-	ExitFailed  = 1
-	ExitUsage   = 2  // usage error; nothing was started
-	ExitAtRisk  = 3  // status: available, but needs an operator's attention
-	ExitUnknown = 74 // a response was lost, so the change may or may not have been made
-	ExitHeld    = 75 // held by another client (EX_TEMPFAIL in sysexits.h)
-	ExitLost    = 76 // lost while held; the child was terminated
+	ExitOK       = 0
+	ExitFailed   = 1
+	ExitUsage    = 2  // usage error; nothing was started
+	ExitDegraded = 3  // status: available, but needs an operator's attention
+	ExitNoLeader = 4  // leader: the election has no leader
+	ExitUnknown  = 74 // a response was lost, so the change may or may not have been made
+	ExitHeld     = 75 // held by another client (EX_TEMPFAIL in sysexits.h)
+	ExitLost     = 76 // lost while held; the child was terminated
 
 	ExitNotExecutable = 126 // the command was found but cannot be executed
 	ExitNotFound      = 127 // the command was not found
@@ -136,17 +137,18 @@ func newRootCommand(c *invocation) *cobra.Command {
 	add := func(command any, use, short, long string) {
 		parent.AddCommand(c.newCommand(command, &cobra.Command{Use: use, Short: short, Long: long}))
 	}
-	add(&getValueCommand{}, "get", "Print the value of a lock", "")
-	add(&setValueCommand{}, "set VALUE", "Set the value of a lock; - reads it from standard input", "")
-	add(&deleteValueCommand{}, "delete", "Delete the value of a lock", "")
+	add(&getValueCommand{}, "get NAME", "Print the value of a lock", "")
+	add(&setValueCommand{}, "set NAME VALUE", "Set the value of a lock; - reads it from standard input", "")
+	add(&deleteValueCommand{}, "delete NAME", "Delete the value of a lock", "")
 	add(&listValuesCommand{}, "list", "List the locks that have a value", "")
 	add(&exportCommand{}, "export", "Print all values as JSON, for import", "")
 	add(&importCommand{}, "import", "Import exported values from standard input", importHelp)
 	parent = root
 	add(&serveCommand{}, "serve", "Run a sidecar (by default, a single-node cluster)", serveHelp)
 	add(&devCommand{}, "dev", "Run a local cluster for development", "")
-	add(&runCommand{}, "run --lock NAME [flags] -- CMD…", "Hold a lock while a command runs", runHelp)
+	add(&runCommand{}, "run NAME… [flags] -- CMD…", "Hold a lock while a command runs", runHelp)
 	add(&electCommand{}, "elect NAME [flags] [-- CMD…]", "Campaign in an election; run a command while leading", electHelp)
+	add(&leaderCommand{}, "leader NAME", "Print the leader of an election", leaderHelp)
 	add(&electorCommand{}, "kubernetes-elector", "Replace the retired Kubernetes leader-elector sidecar", electorHelp)
 	add(&listCommand{kind: client.KindLock}, "locks", "List locks with their holders and waiter counts", "")
 	add(&listCommand{kind: client.KindElection}, "elections", "List elections with their leaders and candidate counts", "")
@@ -154,20 +156,20 @@ func newRootCommand(c *invocation) *cobra.Command {
 	root.AddCommand(value)
 	add(&watchCommand{}, "watch", "Stream lock and election events", "")
 	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
-	add(&handoverCommand{}, "handover NAME", "Transfer an election's leadership to the next candidate", handoverHelp)
+	add(&transferLeaderCommand{}, "transfer-leader NAME", "Transfer an election's leadership to the next candidate", transferLeaderHelp)
 	add(&doctorCommand{}, "doctor", "Diagnose why a sidecar cannot start or join", doctorHelp)
 	add(&statusCommand{}, "status", "Show cluster status and health", "")
 	add(&membersCommand{}, "members", "List cluster members with their IDs and roles", "")
 	add(&removeCommand{}, "remove MEMBER", "Remove a permanently lost member from the cluster", removeHelp)
 	add(&limitsCommand{}, "limits", "Show or change the cluster's limits", limitsHelp)
-	add(&recoverCommand{}, "recover", "Rebuild the cluster from one survivor after quorum loss", "")
+	add(&recoverCommand{}, "recover", "Rebuild the cluster from one node after quorum loss", "")
 	add(&versionCommand{}, "version", "Print the version, commit, and Go and raft versions", "")
 	return root
 }
 
 // newCommand binds cmd to command, a pointer to a struct whose fields are the flags and which has a Run method. If
-// Run takes a context, the first SIGINT or SIGTERM cancels it. The positional argument named in the usage line is
-// stored in the struct's first field.
+// Run takes a context, the first SIGINT or SIGTERM cancels it. Positional arguments are passed to its
+// setArguments method. A command without that method takes at most one, which is stored in the struct's first field.
 func (c *invocation) newCommand(command any, cmd *cobra.Command) *cobra.Command {
 	fields := reflect.ValueOf(command).Elem()
 	addFlags(cmd, fields)
@@ -181,7 +183,9 @@ func (c *invocation) newCommand(command any, cmd *cobra.Command) *cobra.Command 
 		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two report warnings in their own format
 			c.flushWarnings()
 		}
-		if argumentName(cmd) != "" && len(args) > 0 {
+		if command, ok := command.(interface{ setArguments([]string) }); ok {
+			command.setArguments(ownArguments(cmd, args))
+		} else if len(ownArguments(cmd, args)) > 0 {
 			fields.Field(0).SetString(args[0])
 		}
 		if command, ok := command.(interface{ Run(*invocation) error }); ok {

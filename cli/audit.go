@@ -25,11 +25,11 @@ func (s *serveCommand) openAuditLog(c *invocation, log *slog.Logger) (close func
 	}
 	lines := newAsyncWriter(to, auditBacklog, func(lost int) {
 		log.Error("dropped audit log lines", "lines", lost)
-		s.Audit.Error("lines_lost", "lines", lost)
+		s.Audit.Error("records_dropped", "count", lost)
 	})
-	s.Audit, s.AuditLost = newLogger(lines, "info", LogJSON).With("node", s.Node), lines.totalDropped.Load
+	s.Audit, s.AuditDropped = newLogger(lines, "info", LogJSON).With("node", s.Node), lines.totalDropped.Load
 	if torn {
-		s.Audit.Error("lines_lost")
+		s.Audit.Error("records_dropped")
 	}
 	return lines.flush, nil
 }

@@ -49,7 +49,7 @@ func TestAuditLog_PartialLastLine_StartsNewLine(t *testing.T) {
 	flush()
 	text, err := os.ReadFile(path)
 	lines := strings.Split(string(text), "\n")
-	if err != nil || len(lines) != 4 || !strings.HasSuffix(lines[1], `"msg":"lines_lost"}`) ||
+	if err != nil || len(lines) != 4 || !strings.HasSuffix(lines[1], `"msg":"records_dropped"}`) ||
 		!strings.HasSuffix(lines[2], `"msg":"granted"}`) {
 		t.Errorf("%q %v", text, err)
 	}
@@ -64,8 +64,8 @@ func TestAuditLog_WriteFails_IsLoggedAndCounted(t *testing.T) {
 	}
 	s.Audit.Info("granted")
 	flush()
-	if !strings.Contains(log.String(), "failed to write audit log") || s.AuditLost() != 1 {
-		t.Errorf("%d lost: %s", s.AuditLost(), log.String())
+	if !strings.Contains(log.String(), "failed to write audit log") || s.AuditDropped() != 1 {
+		t.Errorf("%d lost: %s", s.AuditDropped(), log.String())
 	}
 }
 

@@ -88,7 +88,7 @@ func (s *clientFlags) retryingClient(m *progressReporter, options ...client.Opti
 // admin returns a client for a one-shot command. It retries only briefly: the sidecar itself retries across a Raft
 // leader change, so an error usually means that no sidecar is running.
 func (s *clientFlags) admin(c *invocation) (*admin.Admin, error) {
-	cl, err := s.client(c, client.WithRetryFor(readRetryTimeout))
+	cl, err := s.client(c, client.WithRetryTimeout(readRetryTimeout))
 	return admin.New(cl), err
 }
 
@@ -130,7 +130,7 @@ func (r *readFlags) readClient(ctx context.Context, c *invocation) (*admin.Admin
 func (c *invocation) reportOutage(cluster *api.Cluster) {
 	if cluster.Health.State == stateUnavailable {
 		c.out.line("\nshowing the sidecar's last known state because the cluster is unavailable: %s; "+
-			"run `sidelock status` for details", sanitize(cluster.Health.Says))
+			"run `sidelock status` for details", sanitize(cluster.Health.Message))
 	}
 }
 
@@ -204,7 +204,7 @@ func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Adm
 		return nil, err
 	}
 	c.server = "unix://" + path
-	cl, err := client.New(c.server, append([]client.Option{client.WithRetryFor(readRetryTimeout)}, c.host.clientOptions...)...)
+	cl, err := client.New(c.server, append([]client.Option{client.WithRetryTimeout(readRetryTimeout)}, c.host.clientOptions...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func newAuthSidecar(t *testing.T, secure bool) *authSidecar {
 			respond(w, 401,
 				`{"code":"unauthenticated","title":"API key is missing or not known","status":401,"detail":"give an API key"}`)
 		case r.Method == http.MethodDelete:
-			respond(w, 200, `{"name":"nightly","state":"forced","owner":"web-0","token":42,"free_in_ms":0}`)
+			respond(w, 200, `{"name":"nightly","state":"force_released","owner":"web-0","token":42,"free_in_ms":0}`)
 		case r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/v1/locks/"):
 			respond(w, 423, `{"code":"lock_held","title":"Lock is held","status":423,"queue_length":0,"holders":[]}`)
 		case r.URL.Path == "/v1/events":
@@ -85,9 +85,9 @@ func TestAPIKey_SentByEveryCommand(t *testing.T) {
 		args []string
 		code int
 	}{
-		"locks": {[]string{"locks"}, ExitOK}, "status": {[]string{"status"}, ExitOK}, "run": {[]string{"run", "--lock", "nightly", "--no-wait", "--", "true"}, ExitHeld},
+		"locks": {[]string{"locks"}, ExitOK}, "status": {[]string{"status"}, ExitOK}, "run": {[]string{"run", "nightly", "--no-wait", "--", "true"}, ExitHeld},
 		"watch": {[]string{"watch"}, ExitFailed},
-		"force": {[]string{"release", "nightly", "--force", "--token", "42", "--reason", "stuck"}, ExitOK},
+		"force": {[]string{"release", "nightly", "--force", "--token", "42", "--message", "stuck"}, ExitOK},
 	} {
 		for from, given := range map[string]struct{ env, args []string }{
 			"flags":     {nil, []string{"--server", k.URL, "--api-key-file", key, "--api-ca", ca}},
@@ -185,7 +185,7 @@ func TestAdminClient_PrefersSocketUnlessKeyIsExplicit(t *testing.T) {
 		"a directory left over, and a key": {[]string{"SIDELOCK_DATA_DIR=" + none}, []string{"--api-key-file", key}, false},
 	} {
 		out := invoke(t, append(c.env, "SIDELOCK_SERVER="+k.URL),
-			append([]string{"release", "nightly", "--force", "--token", "42", "--reason", "stuck"}, c.args...)...)
+			append([]string{"release", "nightly", "--force", "--token", "42", "--message", "stuck"}, c.args...)...)
 		if socket := strings.Contains(out.stderr, "admin.sock: "); socket != c.socket ||
 			out.code == ExitOK == c.socket {
 			t.Errorf("%s: exit code %d: %s", name, out.code, out.stderr)

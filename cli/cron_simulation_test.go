@@ -208,7 +208,7 @@ func (y *cronSim) startRun(h *cronHost, minute *int64, retries int) {
 	}
 	y.serial++
 	s := &simRun{host: h, retries: retries, lease: lease.ID(fmt.Sprintf("start-%032d", y.serial))}
-	s.Lock, s.OncePer, s.Attempts = []string{"nightly"}, y.line.fields, 1
+	s.Names, s.OncePer, s.MaxAttempts = []string{"nightly"}, y.line.fields, 1
 	now := h.localTime(y.now)
 	if err := s.chooseRound(&invocation{}, now); err != nil {
 		y.t.Fatal(err)
@@ -232,7 +232,7 @@ func (y *cronSim) sendRequest(s *simRun) {
 	switch {
 	case !y.hasQuorum || s.exited:
 	case s.exit != nil:
-		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, ExitCode: s.exit})
+		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Names[0], Lease: s.lease, ExitCode: s.exit})
 		y.exitRun(s, int(*s.exit))
 	default:
 		y.handleRejection(s, y.acquire(s).Code)
@@ -240,17 +240,17 @@ func (y *cronSim) sendRequest(s *simRun) {
 }
 
 func (y *cronSim) acquire(s *simRun) lease.Result {
-	return y.apply(lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, Owner: s.host.name,
-		TTL: s.TTL, Limit: 1, Wait: true, Attempt: 1, Round: &lease.RoundRequest{Name: s.round.name, MaxRuns: uint32(s.Attempts)}})
+	return y.apply(lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: s.Names[0], Lease: s.lease, Owner: s.host.name,
+		TTL: s.TTL, Limit: 1, Wait: true, Attempt: 1, Round: &lease.RoundRequest{Name: s.round.name, MaxRuns: uint32(s.MaxAttempts)}})
 }
 
 // handleRejection makes a run exit if its round has already finished.
 func (y *cronSim) handleRejection(s *simRun, code lease.Code) {
 	switch code {
 	case lease.OK:
-	case api.RoundDone:
+	case api.CodeRoundDone:
 		y.skipRound(s, client.ErrRoundDone)
-	case api.RoundFailed:
+	case api.CodeRoundFailed:
 		y.skipRound(s, client.ErrRoundFailed)
 	default:
 		y.t.Errorf("%s: %s", y.now, code)
@@ -286,7 +286,7 @@ func (y *cronSim) apply(c lease.Command) lease.Result {
 func (y *cronSim) renew() {
 	var renewals []lease.Renewal
 	for _, s := range y.active {
-		renewals = append(renewals, lease.Renewal{Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, Attempt: 1, Hold: true})
+		renewals = append(renewals, lease.Renewal{Space: lease.Locks, Name: s.Names[0], Lease: s.lease, Attempt: 1, Hold: true})
 	}
 	y.apply(lease.Command{Op: lease.OpKeepAlive, Renewals: renewals})
 }
@@ -326,14 +326,14 @@ func (y *cronSim) giveUp(s *simRun) {
 		y.skipRound(s, client.ErrUnavailable)
 	default:
 		y.skipRound(s, client.ErrHeld)
-		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Lock[0], Lease: s.lease, NotStarted: true})
+		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Names[0], Lease: s.lease, NotStarted: true})
 	}
 }
 
 // skipRound makes a run exit without running the job, with the exit code that `run` would choose.
 func (y *cronSim) skipRound(s *simRun, cause error) {
 	latest := &api.Round{} // unknown without quorum
-	if r := y.state.Query(lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: s.Lock[0]}).Info.Round; r != nil && y.hasQuorum {
+	if r := y.state.Query(lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: s.Names[0]}).Info.Round; r != nil && y.hasQuorum {
 		latest = &api.Round{Name: r.Name, State: r.State.String(), Owner: r.Owner}
 	}
 	_, code := s.describeRoundOutcome(cause, latest, func(time.Time) string { return "" })

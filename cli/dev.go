@@ -120,8 +120,8 @@ func (g *devCluster) awaitBootstrap(ctx context.Context) (*api.Cluster, error) {
 func (g *devCluster) serveArgs(n *devNode) []string {
 	args := []string{
 		"serve", "--node", n.name, "--data-dir", filepath.Join(g.DataDir, n.name),
-		"--cluster-name", "dev", "--cluster-size", strconv.Itoa(len(g.nodes)),
-		"--voters", strconv.Itoa(devVoters(len(g.nodes))), "--form-at-once",
+		"--cluster-name", "dev", "--bootstrap-expect", strconv.Itoa(len(g.nodes)),
+		"--voters", strconv.Itoa(devVoters(len(g.nodes))), "--bootstrap-immediately",
 		"--drain-timeout", devDrainTimeout.String(), "--log-level", g.LogLevel, "--log-format", LogText,
 	}
 	if len(g.nodes) > 1 {
@@ -138,8 +138,8 @@ func (g *devCluster) listenArgs(p nodePorts) []string {
 	if !g.listenOnAll {
 		return []string{"--peer-addr", p.peerAddr(), "--api-addr", p.apiAddr()}
 	}
-	return []string{"--peer-addr", p.peerAddr(), "--api-addr", ":" + strconv.Itoa(p.api), "--api-without-tls",
-		"--api-without-keys", "--ops-addr", "127.0.0.1:" + strconv.Itoa(p.api+2)}
+	return []string{"--peer-addr", p.peerAddr(), "--api-addr", ":" + strconv.Itoa(p.api), "--api-insecure-no-tls",
+		"--api-insecure-no-auth", "--ops-addr", "127.0.0.1:" + strconv.Itoa(p.api+2)}
 }
 
 // devVoters returns the largest useful number of voters, so that killing nodes demonstrates how many failures the
@@ -175,7 +175,7 @@ func awaitLeader(ctx context.Context, url, oldLeader string) (view *api.Cluster,
 // pollNode calls check with a client for the node at url until check succeeds or ctx is done. In the latter case it
 // returns the last error that was not caused by ctx.
 func pollNode(ctx context.Context, url string, check func(*admin.Admin) error) error {
-	node, err := client.New(url, client.WithRetryFor(0))
+	node, err := client.New(url, client.WithRetryTimeout(0))
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@
 // in [App].
 //
 // Each setting of `serve` is a field of [config.Serve], with its default and help text, plus a rule in
-// serve_validate.go. `serve` and `doctor` apply the same rules. A test checks docs/configuration.md against the
+// serve_validate.go. `serve` and `doctor` apply the same rules. A test checks docs/reference/configuration.md against the
 // flags.
 //
 // Commands that query a sidecar (list.go, show.go, watch.go, release.go, status.go) connect through connect.go and

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var update = flag.Bool("update", false, "rewrite the table of docs/configuration.md")
+var update = flag.Bool("update", false, "rewrite the table of docs/reference/configuration.md")
 
-const configurationPage = "../docs/configuration.md"
+const configurationPage = "../docs/reference/configuration.md"
 
 // TestConfigurationPage_Flags_MatchCode compares the page's table with the flags of serve. After changing a flag,
 // run:
@@ -47,7 +47,7 @@ func flagTable(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := "| flag | default | meaning |\n|---|---|---|\n"
+	table := "| Flag | Default | Description |\n|---|---|---|\n"
 	serve.Flags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden {
 			meaning := strings.TrimSuffix(f.Usage, " ($"+envName(f.Name)+")")

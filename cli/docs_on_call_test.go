@@ -18,9 +18,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-const onCallPage = "../docs/on-call.md"
+const onCallPage = "../docs/operations/troubleshooting.md"
 
-// onCallSection returns one section of the on-call page.
+// onCallSection returns one section of the troubleshooting page.
 func onCallSection(t *testing.T, title string) string {
 	t.Helper()
 	return readSection(t, onCallPage, title)
@@ -51,6 +51,20 @@ func wantRows(t *testing.T, title string, words ...string) {
 	}
 }
 
+// alertRunbooks returns the text of each alert's runbook, keyed by its heading.
+func alertRunbooks(t *testing.T) map[string]string {
+	t.Helper()
+	runbooks := map[string]string{}
+	for _, entry := range strings.Split(onCallSection(t, "Alert runbooks"), "\n### ")[1:] {
+		alert, text, _ := strings.Cut(entry, "\n")
+		if _, duplicate := runbooks[alert]; duplicate {
+			t.Errorf("%s has more than one runbook for %s", onCallPage, alert)
+		}
+		runbooks[alert] = strings.TrimSpace(text)
+	}
+	return runbooks
+}
+
 // The alert carries only an error code, because metrics have no detail message.
 func TestOnCallPage_RejectionAlert_ExplainsEveryCode(t *testing.T) {
 	rules, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
@@ -58,15 +72,15 @@ func TestOnCallPage_RejectionAlert_ExplainsEveryCode(t *testing.T) {
 	if err != nil || codes == nil {
 		t.Fatalf("found no alert rule for rejected requests: %v", err)
 	}
-	row := regexp.MustCompile("(?m)^.*`SidelockRefusing` .*$").FindString(onCallSection(t, "Alerts"))
+	runbook := alertRunbooks(t)["SidelockRequestsRejected"]
 	for code := range strings.SplitSeq(string(codes[1]), "|") {
-		if !strings.Contains(row, "`"+code+"`") {
-			t.Errorf("%s: the row of SidelockRefusing does not explain %s", onCallPage, code)
+		if !strings.Contains(runbook, "`"+code+"`") {
+			t.Errorf("%s: the runbook of SidelockRequestsRejected does not explain %s", onCallPage, code)
 		}
 	}
 }
 
-// Every alert must link to its own row, and the page must not describe an alert that does not exist.
+// Every alert must link to its own runbook, and the page must not describe an alert that does not exist.
 func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
 	raw, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
 	if err != nil {
@@ -83,15 +97,17 @@ func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
 	if err := yaml.Unmarshal(raw, &rules); err != nil {
 		t.Fatal(err)
 	}
-	text := onCallSection(t, "Alerts")
+	runbooks := alertRunbooks(t)
 	var alerts []string
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
 			alerts = append(alerts, r.Alert)
-			page, anchor, _ := strings.Cut(r.Annotations["runbook_url"], "#")
-			if row := `| <a id="` + anchor + "\"></a>`" + r.Alert +
-				"` |"; !strings.HasSuffix(page, "/docs/on-call.md") || !strings.Contains(text, row) {
-				t.Errorf("%s links to %s, which is not its row", r.Alert, r.Annotations["runbook_url"])
+			if runbooks[r.Alert] == "" {
+				t.Errorf("%s has no runbook for %s", onCallPage, r.Alert)
+			}
+			want := strings.TrimPrefix(onCallPage, "..") + "#" + strings.ToLower(r.Alert)
+			if url := r.Annotations["runbook_url"]; !strings.HasSuffix(url, want) {
+				t.Errorf("%s: got runbook_url %s, want one that ends in %s", r.Alert, url, want)
 			}
 			if r.Annotations["summary"] == "" || r.Annotations["description"] == "" {
 				t.Errorf("%s: got annotations %v, want the problem and its remedy", r.Alert, r.Annotations)
@@ -101,19 +117,20 @@ func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
 			}
 		}
 	}
-	alerts = slices.Compact(alerts)
-	wantRows(t, "Alerts", alerts...)
-	for _, told := range regexp.MustCompile(`(?m)^\| .*`+"`(Sidelock[A-Za-z]+)` \\|").FindAllStringSubmatch(text, -1) {
-		if !slices.Contains(alerts, told[1]) {
-			t.Errorf("%s is no alert of the rules", told[1])
+	if len(alerts) == 0 {
+		t.Error("the rules define no alerts")
+	}
+	for alert := range runbooks {
+		if !slices.Contains(alerts, alert) {
+			t.Errorf("%s has a runbook for %s, which the rules do not define", onCallPage, alert)
 		}
 	}
 }
 
 func TestCLIPage_DocumentsEveryExitCode(t *testing.T) {
-	text := readSection(t, "../docs/cli.md", "Exit codes")
-	for _, code := range []int{ExitOK, ExitFailed, ExitUsage, ExitHeld, ExitLost, ExitNotExecutable, ExitNotFound,
-		ExitSignal} {
+	text := readSection(t, cliPage, "Exit codes")
+	for _, code := range []int{ExitOK, ExitFailed, ExitUsage, ExitDegraded, ExitNoLeader, ExitUnknown, ExitHeld,
+		ExitLost, ExitNotExecutable, ExitNotFound, ExitSignal} {
 		if !regexp.MustCompile(`(?m)^\| [^|]*\b` + strconv.Itoa(code) + `\b[^|]*\|`).MatchString(text) {
 			t.Errorf("exit code %d has no row", code)
 		}
@@ -158,7 +175,7 @@ func TestOnCallPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
 	if len(codes) < 12 {
 		t.Errorf("only %d codes were found: %v", len(codes), codes)
 	}
-	wantRows(t, "Why a peer is refused", codes...)
+	wantRows(t, "Peer rejection codes", codes...)
 }
 
 func mustUnquote(t *testing.T, literal *ast.BasicLit) string {
@@ -173,7 +190,7 @@ func mustUnquote(t *testing.T, literal *ast.BasicLit) string {
 // Messages that are written at the point where the node stops are found in the source. The others are listed in this
 // test.
 func TestOnCallPage_DocumentsEveryFatalError(t *testing.T) {
-	text := onCallSection(t, "Why a sidecar stops")
+	text := onCallSection(t, "Fatal errors")
 	found := 0
 	for _, dir := range []string{"..", "../raftnode", "../raftnode/internal/membership", "../raftnode/internal/replica",
 		"../internal/store"} {

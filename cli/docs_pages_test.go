@@ -9,11 +9,13 @@ import (
 	"testing"
 )
 
+const cliPage = "../docs/reference/cli.md"
+
 // TestPages_QuotedMessages_ExistInCode checks that every message quoted in the first column of a table in
-// docs/on-call.md exists in the code.
+// docs/operations/troubleshooting.md exists in the code.
 func TestPages_QuotedMessages_ExistInCode(t *testing.T) {
 	code := nonTestCode(t)
-	for _, title := range []string{"By symptom", "Log messages"} {
+	for _, title := range []string{"Cluster problems", "Log messages"} {
 		messages := quotedMessages(onCallSection(t, title))
 		if len(messages) == 0 {
 			t.Errorf("%q quotes no message", title)
@@ -26,21 +28,13 @@ func TestPages_QuotedMessages_ExistInCode(t *testing.T) {
 	}
 }
 
-var crontabLine = regexp.MustCompile(`(?m)^ +(?:[0-9*/,-]+ ){5} *(.+)$`)
+var crontabLine = regexp.MustCompile(`(?m)^ *(?:[0-9*/,-]+ ){5} *(.+)$`)
 
 // Cron's PATH is /usr/bin:/bin, and the documentation installs the program elsewhere.
 func TestPages_CrontabLines_HaveFullPath(t *testing.T) {
-	pages, err := filepath.Glob("../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	texts := []string{runHelp}
-	for _, page := range append(pages, "../README.md") {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		texts = append(texts, string(text))
+	for _, page := range allPages(t) {
+		texts = append(texts, readPageText(t, page))
 	}
 	lines := crontabLine.FindAllStringSubmatch(strings.Join(texts, "\n"), -1)
 	if len(lines) < 4 {
@@ -51,6 +45,85 @@ func TestPages_CrontabLines_HaveFullPath(t *testing.T) {
 			t.Errorf("cron does not find the program: %s", line[1])
 		}
 	}
+}
+
+func TestCLIPage_DocumentsEveryCommand(t *testing.T) {
+	text := readPageText(t, cliPage)
+	for _, cmd := range Command().Commands() {
+		if !strings.Contains(text, "\n## "+cmd.CommandPath()+"\n") {
+			t.Errorf("%s has no section for %s", cliPage, cmd.CommandPath())
+		}
+	}
+}
+
+// Many examples of the command line need cron, systemd or Docker, so no test runs them. This test checks that their
+// commands and flags exist.
+func TestPages_CommandExamples_UseExistingFlags(t *testing.T) {
+	root := Command()
+	root.InitDefaultCompletionCmd()
+	for _, page := range []string{cliPage, configurationPage, "../docs/guides/scheduled-jobs.md"} {
+		examples := commandExamples(readPageText(t, page))
+		if len(examples) == 0 {
+			t.Errorf("%s has no examples", page)
+		}
+		for _, example := range examples {
+			args := strings.Fields(example)
+			cmd, _, err := root.Find(args)
+			if err != nil || cmd == root || cmd.HasSubCommands() {
+				t.Errorf("%s: unknown command: sidelock %s", page, example)
+				continue
+			}
+			for _, arg := range args {
+				if name, isFlag := strings.CutPrefix(arg, "--"); isFlag && cmd.Flag(name) == nil {
+					t.Errorf("%s: unknown flag %s: sidelock %s", page, arg, example)
+				}
+			}
+		}
+	}
+}
+
+var (
+	exampleBlock   = regexp.MustCompile("(?s)```(sh|console|crontab|ini)\n(.*?)```")
+	exampleCommand = regexp.MustCompile(`\bsidelock ([^)\n]+)`)
+)
+
+// commandExamples returns the arguments, up to any --, of the sidelock commands in a page's code blocks.
+func commandExamples(text string) (examples []string) {
+	for _, block := range exampleBlock.FindAllStringSubmatch(text, -1) {
+		for line := range strings.Lines(block[2]) {
+			isOutput := block[1] == "console" && !strings.HasPrefix(line, "$ ")
+			if m := exampleCommand.FindStringSubmatch(line); m != nil && !isOutput {
+				args, _, _ := strings.Cut(m[1], " -- ")
+				examples = append(examples, args)
+			}
+		}
+	}
+	return examples
+}
+
+// allPages returns the paths of the README and of all pages in docs and its subdirectories.
+func allPages(t *testing.T) []string {
+	t.Helper()
+	pages := []string{"../README.md"}
+	err := filepath.WalkDir("../docs", func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".md") {
+			pages = append(pages, path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pages
+}
+
+func readPageText(t *testing.T, page string) string {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }
 
 // quotedMessages returns the messages in the first column of the tables, split at their variable parts (…).

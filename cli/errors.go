@@ -71,31 +71,46 @@ func (c *invocation) isSet(flag string) bool {
 
 // checkArguments returns an error if the arguments do not match the command's usage line.
 func checkArguments(cmd *cobra.Command, args []string) error {
-	if dash := cmd.ArgsLenAtDash(); dash >= 0 && runsCommand(cmd) {
-		args = args[:dash]
-	}
-	name, maxArgs := argumentName(cmd), 0
-	if name != "" {
-		maxArgs = 1
-	}
+	args, placeholders := ownArguments(cmd, args), argumentPlaceholders(cmd)
+	variadic := len(placeholders) > 0 && strings.HasSuffix(placeholders[len(placeholders)-1], "…")
 	switch {
-	case len(args) > maxArgs:
-		return fmt.Errorf("unexpected argument %s; usage: %s", args[maxArgs], cmd.UseLine())
-	case len(args) < maxArgs && name[0] != '[':
-		return fmt.Errorf("%s is missing; usage: %s", name, cmd.UseLine())
-	case len(args) > 0 && name != "VALUE":
-		return checkArgument(args[0])
+	case variadic && len(args) > 1 && cmd.ArgsLenAtDash() < 0: // the later arguments are probably the command
+		return errMissingCommand
+	case !variadic && len(args) > len(placeholders):
+		return fmt.Errorf("unexpected argument %s; usage: %s", args[len(placeholders)], cmd.UseLine())
+	case len(args) < len(placeholders) && !strings.HasPrefix(placeholders[len(args)], "["):
+		return fmt.Errorf("%s is missing; usage: %s", strings.TrimSuffix(placeholders[len(args)], "…"), cmd.UseLine())
+	}
+	for i, arg := range args {
+		if placeholders[min(i, len(placeholders)-1)] == "VALUE" {
+			continue
+		}
+		if err := checkArgument(arg); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// argumentName returns the uppercase placeholder for the positional argument in the command's usage line, or "" if
-// the command takes none.
-func argumentName(cmd *cobra.Command) string {
-	if words := strings.Fields(cmd.Use); len(words) > 1 && words[1] == strings.ToUpper(words[1]) {
-		return words[1]
+// errMissingCommand is the usage error for a command line that should end with -- CMD and does not.
+const errMissingCommand = usageError("the command to run is missing: put it after --")
+
+// ownArguments returns the positional arguments without the child command that follows --.
+func ownArguments(cmd *cobra.Command, args []string) []string {
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 && runsCommand(cmd) {
+		return args[:dash]
 	}
-	return ""
+	return args
+}
+
+// argumentPlaceholders returns the uppercase words that follow the command's name in its usage line. NAME is a
+// required argument, [NAME] is optional, and NAME… may be repeated.
+func argumentPlaceholders(cmd *cobra.Command) []string {
+	words := strings.Fields(cmd.Use)[1:]
+	if end := slices.IndexFunc(words, func(w string) bool { return w != strings.ToUpper(w) }); end >= 0 {
+		return words[:end]
+	}
+	return words
 }
 
 // runsCommand reports whether cmd runs a child command given after --.
@@ -154,12 +169,12 @@ func (c *invocation) advise(err error) string {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	unavailable := errors.Is(err, client.ErrUnavailable)
 	switch {
-	case errorCode(err) == api.Unauthenticated:
+	case errorCode(err) == api.CodeUnauthenticated:
 		return "pass a key file with --api-key-file (also to any enclosing `sidelock run`), or set $" +
 			apiKeyVar
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return ""
-	case errors.Is(err, client.ErrNotSidelock):
+	case errors.Is(err, client.ErrUnexpectedResponse):
 		return "check --server, which is " + c.server
 	case unavailable && responded:
 		return "`sidelock status` shows what is wrong with the cluster"
@@ -200,7 +215,7 @@ func dialFailed(err error) bool {
 
 // codesWithCLIAdvice lists the error codes for which advise replaces the sidecar's own advice, which is written for
 // API callers.
-var codesWithCLIAdvice = []string{api.NoLeader, api.NoQuorum, api.Unauthenticated}
+var codesWithCLIAdvice = []string{api.CodeNoLeader, api.CodeNoQuorum, api.CodeUnauthenticated}
 
 // errorText returns the message of err without the "sidelock: " prefix of client errors, because reportError prints
 // the program name itself. The prefix is also removed from the embedded errors of earlier attempts, but not from file

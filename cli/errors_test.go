@@ -103,7 +103,7 @@ func TestShow_ElectionName_NeedsNoKindFlag(t *testing.T) {
 	s, _ := newAdminSidecar(t)
 	s.on("GET /v1/locks/boss", 200, `{"name":"boss","state":"free","limit":1,"holders":[],"queue":[],"index":3}`)
 	s.on("GET /v1/elections/boss/history", 200, nightlyHistory)
-	mustContain(t, invokeOn(t, s, ExitOK, "show", "boss").stdout, "election boss is led, value 10.0.0.1:8080\n", "expired  web-2")
+	mustContain(t, invokeOn(t, s, ExitOK, "show", "boss").stdout, "election boss is led, value 10.0.0.1:8080\n", "expired         web-2")
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "boss", "--output", "json").stdout, `"election"`)
 
 	s.on("GET /v1/locks/boss/history", 200, nightlyHistory)
@@ -115,7 +115,7 @@ func TestServe_AdminSocketPathTooLong_Warns(t *testing.T) {
 	long := "/" + strings.Repeat("x", maxSocketPath-len("/"+config.AdminSocket))
 	cfg := mustServe(t, nil, "--data-dir", long)
 	mustContain(t, strings.Join(cfg.Warnings, "\n"), "is too long for a socket", "choose a shorter --data-dir")
-	if w := mustServe(t, nil, "--cluster-size", "1", "--data-dir", long[:len(long)-1]).Warnings; len(w) > 0 {
+	if w := mustServe(t, nil, "--bootstrap-expect", "1", "--data-dir", long[:len(long)-1]).Warnings; len(w) > 0 {
 		t.Errorf("%v", w)
 	}
 }

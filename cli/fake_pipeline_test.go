@@ -31,16 +31,16 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 	var wg sync.WaitGroup
 	defer wg.Wait() // these goroutines write to the connection
 	for lines := json.NewDecoder(r.Body); ; {
-		var c api.PipelineCall
+		var c api.PipelineRequest
 		if lines.Decode(&c) != nil {
 			break
 		}
-		switch c.Do {
-		case "alive":
+		switch c.Op {
+		case "keepalive":
 			p.write(p.validity(c.ID))
 		case "cancel":
-			p.cancelHold(c.Call)
-			p.write(&api.PipelineCancelled{ID: c.ID, Status: http.StatusOK, Found: true})
+			p.cancelHold(c.RequestID)
+			p.write(&api.PipelineCancelResponse{ID: c.ID, Status: http.StatusOK, Found: true})
 		case "release":
 			wg.Go(func() { p.release(r, &c) })
 		default:
@@ -61,7 +61,7 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 }
 
 // newFakeStream returns the hold stream that is equivalent to a pipeline request.
-func newFakeStream(c *api.PipelineCall) *fakeStream {
+func newFakeStream(c *api.PipelineRequest) *fakeStream {
 	req := pipelinecall.ToRequest(c)
 	return &fakeStream{path: req.Path, lease: c.Lease, form: req.Form, arrived: time.Now(), lines: make(chan string)}
 }
@@ -100,7 +100,7 @@ func (p *fakePipeline) sendEvent(id uint64, line string) {
 		fields["status"] = http.StatusCreated
 	case "standby":
 		fields["event"] = "queued"
-	case "alive":
+	case "keepalive":
 		return
 	}
 	fields["id"] = id
@@ -108,25 +108,25 @@ func (p *fakePipeline) sendEvent(id uint64, line string) {
 }
 
 // validity returns the response to a keepalive request.
-func (p *fakePipeline) validity(id uint64) *api.PipelineAlive {
+func (p *fakePipeline) validity(id uint64) *api.PipelineKeepAlive {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	a := &api.PipelineAlive{ID: id, Status: http.StatusOK, Holds: []api.PipelineValid{}}
+	a := &api.PipelineKeepAlive{ID: id, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
 	for call, until := range p.validUntil {
-		a.Holds = append(a.Holds, api.PipelineValid{Calls: []uint64{call}, ValidFor: api.MillisecondsOf(time.Until(until))})
+		a.Holds = append(a.Holds, api.LeaseValidity{RequestIDs: []uint64{call}, ValidFor: api.MillisecondsOf(time.Until(until))})
 	}
 	clear(p.validUntil)
 	return a
 }
 
 // release passes a release request to the test, and responds once the test allows it.
-func (p *fakePipeline) release(r *http.Request, c *api.PipelineCall) {
+func (p *fakePipeline) release(r *http.Request, c *api.PipelineRequest) {
 	req := pipelinecall.ToRequest(c)
 	d := fakeRelease{path: req.Path, lease: c.Lease, form: req.Query, proceed: make(chan struct{})}
 	p.s.deletes <- d
 	select {
 	case <-d.proceed:
-		p.write(&api.PipelineReleased{ID: c.ID, Status: http.StatusOK, Released: api.Released{Name: "x", State: "released"}})
+		p.write(&api.PipelineReleaseResponse{ID: c.ID, Status: http.StatusOK, ReleaseResponse: api.ReleaseResponse{Name: "x", State: "released"}})
 	case <-r.Context().Done():
 	}
 }

@@ -145,7 +145,7 @@ func (s *fakeSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		respond(w, http.StatusOK, `{"name":"nightly","state":"released"}`)
 	case strings.HasSuffix(r.URL.Path, "/history"): // default: a resource that was never used
-		respond(w, http.StatusOK, `{"name":"unused","index":0,"events":[],"notable":[]}`)
+		respond(w, http.StatusOK, `{"name":"not_started","index":0,"events":[],"abnormal_events":[]}`)
 	default:
 		respond(w, http.StatusNotFound, `{"code":"not_found","title":"No such page","status":404}`)
 	}

@@ -8,7 +8,7 @@ import (
 
 func TestFlags_Precedence_FlagThenVariableThenFile(t *testing.T) {
 	file := writeConfigFile(t,
-		"# a comment\nnode: from-file\nvoters: 5\ndrain-timeout: 3s\napi-addr: ['127.0.0.1:1', '127.0.0.1:2']\nallow-host: a.example, b.example\npeer-without-tls: true\n")
+		"# a comment\nnode: from-file\nvoters: 5\ndrain-timeout: 3s\napi-addr: ['127.0.0.1:1', '127.0.0.1:2']\nallow-host: a.example, b.example\npeer-insecure: true\n")
 	env := []string{"SIDELOCK_CONFIG=" + file, "SIDELOCK_NODE=from-env", "SIDELOCK_VOTERS=7",
 		"SIDELOCK_API_ADDR=127.0.0.1:3,127.0.0.1:4", "SIDELOCK_LOG_LEVEL="}
 	got := mustServe(t, env, "--node", "from-flag")
@@ -18,7 +18,7 @@ func TestFlags_Precedence_FlagThenVariableThenFile(t *testing.T) {
 	if strings.Join(got.APIAddr, " ") != "127.0.0.1:3 127.0.0.1:4" {
 		t.Errorf("a list of a stronger source must replace the weaker one: %+v", got.APIAddr)
 	}
-	if len(got.AllowHost) != 2 || !got.PeerWithoutTLS {
+	if len(got.AllowHost) != 2 || !got.PeerInsecure {
 		t.Errorf("%+v", got)
 	}
 	if got := mustServe(t, nil, "--config="+file); got.Node != "from-file" || got.Voters != 5 || len(got.APIAddr) != 2 {
@@ -71,7 +71,7 @@ func TestEnv_UnknownVariable_WarnsUnlessSetByKubernetes(t *testing.T) {
 	env := []string{"SIDELOCK_SERVICE_HOST=10.0.0.1", "SIDELOCK_SERVICE_PORT_API=5625",
 		"SIDELOCK_PORT=tcp://10.0.0.1:5625",
 		"SIDELOCK_PORT_5625_TCP=x", "SIDELOCK_DATADIR=/d", "SIDELOCK_NODES=5", "OTHER=1"}
-	out := invoke(t, env, "serve", "--cluster-size", "1")
+	out := invoke(t, env, "serve", "--bootstrap-expect", "1")
 	if out.code != ExitOK {
 		t.Fatalf("exit code %d", out.code)
 	}
@@ -87,7 +87,7 @@ func TestHelp_Serve_NamesDefaultsAndVariables(t *testing.T) {
 		t.Errorf("exit code %d, served %v", out.code, out.served)
 	}
 	flat := strings.Join(strings.Fields(out.stdout), " ")
-	mustContain(t, flat, "--raft-timing SET", "($SIDELOCK_RAFT_TIMING) (default lan)", "--api-without-keys ")
+	mustContain(t, flat, "--raft-timing SET", "($SIDELOCK_RAFT_TIMING) (default lan)", "--api-insecure-no-auth ")
 	if out := invoke(t, nil, "--help"); out.code != ExitOK {
 		t.Errorf("exit code %d", out.code)
 	} else {

@@ -85,23 +85,23 @@ func (f *holdFlags) prepare(c *invocation, kind client.Kind, names []string, o c
 		h.options.Metadata = map[string]string{commandKey: h.command.name()}
 		h.options.Grace = f.KillAfter + safetyMargin(f.TTL)
 	}
-	if h.client, err = f.retryingClient(h.progress, client.WithRetryFor(sidecarWaitTimeout)); err != nil {
+	if h.client, err = f.retryingClient(h.progress, client.WithRetryTimeout(sidecarWaitTimeout)); err != nil {
 		return nil, err
 	}
 	return h, h.checkNestedDeadlock()
 }
 
 // holdOptions returns the options for a multi-lock request or an election.
-func (h *holdRunner) holdOptions() client.HoldOptions {
+func (h *holdRunner) holdOptions() client.LeaseOptions {
 	o := h.options
-	return client.HoldOptions{TTL: o.TTL, Grace: o.Grace, Owner: o.Owner, Metadata: o.Metadata, OnQueued: o.OnQueued,
+	return client.LeaseOptions{TTL: o.TTL, Grace: o.Grace, Owner: o.Owner, Metadata: o.Metadata, OnQueued: o.OnQueued,
 		OnJeopardy: o.OnJeopardy}
 }
 
 // String returns the kind and the name, such as "lock nightly".
 func (h *holdRunner) String() string { return string(h.kind) + " " + h.name() }
 
-// name returns the resource name. Multiple locks are separated by commas, as in --lock.
+// name returns the resource name. Multiple locks are separated by commas, as in $SIDELOCK_LOCK.
 func (h *holdRunner) name() string { return strings.Join(h.names, ",") }
 
 // reportJeopardy is the OnJeopardy callback.
@@ -285,12 +285,12 @@ func (h *holdRunner) release(g grant, v runResult) {
 	release, lost, timeout := g.Release, v.lost, releaseTimeout
 	switch l, isLock := g.(*client.Lock); {
 	case isLock && !v.started:
-		release = l.ReleaseUnused
+		release = l.ReleaseNotStarted
 	case isLock && h.options.Round != "" && lost == nil:
 		release = func(ctx context.Context) error {
 			ctx, cancel := h.cancelOnSignal(ctx)
 			defer cancel()
-			return l.ReleaseExit(ctx, uint8(v.status.code))
+			return l.ReleaseWithExitCode(ctx, uint8(v.status.code))
 		}
 		if timeout = roundResultTimeout; !h.roundDeadline.IsZero() {
 			timeout = max(releaseTimeout, min(timeout, time.Until(h.roundDeadline)))

@@ -75,7 +75,7 @@ func printResources(p *printer, views []*resourceView) {
 		if e.value != "" {
 			owner += " (" + e.value + ")"
 		}
-		rows = append(rows, []string{e.Name, cmp.Or(h.Ended, e.State), owner, formatToken(h.Token),
+		rows = append(rows, []string{e.Name, cmp.Or(h.EndReason, e.State), owner, formatToken(h.Token),
 			formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), waiting})
 	}
 	p.table(rows)
@@ -91,8 +91,8 @@ func formatToken(t uint64) string {
 
 // formatTimeLeft formats the time until the holder's deadline or until its lock-delay expires.
 func formatTimeLeft(h api.Holder) string {
-	if h.Ended != "" {
-		return fmt.Sprintf("%s (%s)", formatDuration(h.ExpiresIn.Duration()), h.Ended)
+	if h.EndReason != "" {
+		return fmt.Sprintf("%s (%s)", formatDuration(h.ExpiresIn.Duration()), h.EndReason)
 	}
 	return formatDuration(h.ExpiresIn.Duration())
 }
@@ -101,7 +101,7 @@ func formatTimeLeft(h api.Holder) string {
 func describeHolder(kind client.Kind, h api.Holder) string {
 	owner, heldFor := h.Owner+formatMetadata(h.Metadata), formatDuration(h.HeldFor.Duration())
 	switch {
-	case h.Ended != "":
+	case h.EndReason != "":
 		return fmt.Sprintf("unavailable for another %s after a forced release of %s (token %d)",
 			formatDuration(h.ExpiresIn.Duration()), owner, h.Token)
 	case kind == client.KindElection:

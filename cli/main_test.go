@@ -50,12 +50,12 @@ func fakeServe(mode string) func(context.Context, config.Serve, *slog.Logger) er
 		if mode == "broken" && cfg.Node == "n2" {
 			return errors.New("the disk is gone")
 		}
-		log.Warn("serving", "node", cfg.Node, "size", cfg.ClusterSize, "join", strings.Join(cfg.Join, " "), "at_once", cfg.FormAtOnce)
+		log.Warn("serving", "node", cfg.Node, "size", cfg.BootstrapExpect, "join", strings.Join(cfg.Join, " "), "at_once", cfg.BootstrapImmediately)
 		mux := http.NewServeMux()
 		mux.HandleFunc("/readyz", func(w http.ResponseWriter, _ *http.Request) { respond(w, 200, "{}") })
 		mux.HandleFunc("/v1/cluster", func(w http.ResponseWriter, _ *http.Request) {
 			leader := "n2"
-			if cfg.ClusterSize == 1 {
+			if cfg.BootstrapExpect == 1 {
 				leader = "n1"
 			}
 			w.Header().Set("Content-Type", "application/json")
@@ -107,7 +107,7 @@ func invoke(t *testing.T, env []string, args ...string) invocationResult {
 			outgoingAddr:  func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
 			isTerminal:    func(io.Writer) bool { return false },
 			zone:          time.UTC,
-			clientOptions: []client.Option{client.WithRetryFor(testRetryTimeout)},
+			clientOptions: []client.Option{client.WithRetryTimeout(testRetryTimeout)},
 		},
 		stdout: &stdout, stderr: &stderr, signals: make(chan os.Signal),
 		exit: func(code int) { t.Errorf("unexpected call to exit(%d)", code) },

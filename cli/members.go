@@ -44,8 +44,9 @@ func (m *membersCommand) Run(ctx context.Context, c *invocation) error {
 
 // sortedMembers returns members sorted by role (voters, non-voters, proxies) and then by name.
 func sortedMembers(members []api.Member) []api.Member {
+	rank := func(m api.Member) int { return slices.Index([]string{"voter", "non-voter", "proxy"}, m.Role) }
 	return slices.SortedStableFunc(slices.Values(members), func(a, b api.Member) int {
-		return cmp.Or(cmp.Compare(b.Role, a.Role), cmp.Compare(displayName(a.MemberRef), displayName(b.MemberRef)))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(displayName(a.MemberRef), displayName(b.MemberRef)))
 	})
 }
 

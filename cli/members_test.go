@@ -16,9 +16,9 @@ const (
 	voterOne            = `{"name":"n1","id":"n_aaaa","address":"10.0.0.1:5626","role":"voter","zone":"a","healthy":true,"last_contact_ms":0,"version":"1.0.0"}`
 	voterTwo            = `{"name":"n2","id":"n_bbbb","address":"10.0.0.2:5626","role":"voter","zone":"b","healthy":true,"last_contact_ms":4,"version":"1.0.0"}`
 	voterDown           = `{"name":"n3","id":"n_cccc","address":"10.0.0.3:5626","role":"voter","zone":null,"healthy":false,"last_contact_ms":240000,"version":"1.0.0"}`
-	nonVoterMember      = `{"name":"n4","id":"n_dddd","address":"10.0.0.4:5626","role":"spare","zone":"c","healthy":true,"last_contact_ms":4,"version":"1.1.0"}`
-	proxyMember         = `{"name":"a1","id":"n_eeee","address":"10.0.0.5:5626","role":"agent","zone":null,"healthy":true,"last_contact_ms":9,"version":"1.1.0"}`
-	duplicateNameMember = `{"name":"n3","id":"n_ffff","address":"10.0.0.6:5626","role":"spare","zone":null,"healthy":true,"last_contact_ms":2,"version":null}`
+	nonVoterMember      = `{"name":"n4","id":"n_dddd","address":"10.0.0.4:5626","role":"non-voter","zone":"c","healthy":true,"last_contact_ms":4,"version":"1.1.0"}`
+	proxyMember         = `{"name":"a1","id":"n_eeee","address":"10.0.0.5:5626","role":"proxy","zone":null,"healthy":true,"last_contact_ms":9,"version":"1.1.0"}`
+	duplicateNameMember = `{"name":"n3","id":"n_ffff","address":"10.0.0.6:5626","role":"non-voter","zone":null,"healthy":true,"last_contact_ms":2,"version":null}`
 	leaderOne           = `{"name":"n1","id":"n_aaaa","address":"10.0.0.1:5626"}`
 )
 
@@ -31,8 +31,8 @@ func TestMembers_SortedByRole(t *testing.T) {
 		n1    n_aaaa  voter, Raft leader  a     yes      now           1.0.0    10.0.0.1:5626
 		n2    n_bbbb  voter               b     yes      4ms ago       1.0.0    10.0.0.2:5626
 		n3    n_cccc  voter               -     no       4m ago        1.0.0    10.0.0.3:5626
-		n4    n_dddd  spare               c     yes      4ms ago       1.1.0    10.0.0.4:5626
-		a1    n_eeee  agent               -     yes      9ms ago       1.1.0    10.0.0.5:5626
+		n4    n_dddd  non-voter           c     yes      4ms ago       1.1.0    10.0.0.4:5626
+		a1    n_eeee  proxy               -     yes      9ms ago       1.1.0    10.0.0.5:5626
 	`)
 	if got := invokeOn(t, s, ExitOK, "members", "--output", "json").stdout; !sameJSON(t, got, response) {
 		t.Errorf("%s", got)
@@ -86,7 +86,7 @@ func (g *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.members = slices.Delete(slices.Clone(g.members), i, i+1)
 		healthy := strings.Contains(was, `"healthy":true`)
 		if healthy {
-			g.members = append(g.members, strings.Replace(was, `"role":"voter"`, `"role":"agent"`, 1))
+			g.members = append(g.members, strings.Replace(was, `"role":"voter"`, `"role":"proxy"`, 1))
 		}
 		respond(w, 200, fmt.Sprintf(`{"state":"removed","name":"x","id":%q,"address":null,"role":"voter","healthy":%t}`, id,
 			healthy))
@@ -107,7 +107,7 @@ func TestRemove_NameMustMatchExactlyOneMember(t *testing.T) {
 		if out.code != ExitOK || !slices.Equal(g.removed, []string{"n_cccc"}) {
 			t.Fatalf("exit code %d, removed %v: %s", out.code, g.removed, out.stderr)
 		}
-		mustContain(t, out.stdout, "n3 (n_cccc) was removed from the cluster.", "If still running, it is now an agent")
+		mustContain(t, out.stdout, "n3 (n_cccc) was removed from the cluster.", "If still running, it is now a proxy")
 	}
 	g := newFakeCluster(t, voterOne, voterTwo, voterDown, duplicateNameMember)
 	for word, says := range map[string]string{"n3": "2 members named n3", "n9": "0 members named n9", "a/b": `"a/b" is not a valid name`} {
@@ -126,12 +126,12 @@ func TestRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
 		g.status, g.rejection = status,
 			fmt.Sprintf(`{"code":%q,"title":"It cannot be","status":%d,"detail":"bring others back first"}`, code, status)
 		out := g.remove(t, "n2")
-		if want := map[bool]int{false: ExitFailed, true: ExitUnknown}[code == api.OutcomeUnknown]; out.code != want {
+		if want := map[bool]int{false: ExitFailed, true: ExitUnknown}[code == api.CodeOutcomeUnknown]; out.code != want {
 			t.Errorf("%s: exit code %d", code, out.code)
 		}
 		return out.stderr
 	}
-	mustContain(t, reject(409, "no_majority_left"), "nothing was done", "no_majority_left", "bring others back first")
+	mustContain(t, reject(409, "would_lose_quorum"), "nothing was done", "would_lose_quorum", "bring others back first")
 	unknown := func(out string) {
 		t.Helper()
 		mustContain(t, out, "`sidelock members` shows whether it was removed")

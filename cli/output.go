@@ -229,7 +229,7 @@ func (m *progressReporter) reportFailure(err error) {
 	case !report:
 	case deadline == "":
 		m.print("%s; trying again", m.c.explain(err))
-	case kind.code == api.NoQuorum, kind.code == api.NoLeader:
+	case kind.code == api.CodeNoQuorum, kind.code == api.CodeNoLeader:
 		m.print("no quorum; waiting until %s", deadline)
 	default:
 		m.print("%s; waiting until %s", errorText(err), deadline)

@@ -28,18 +28,18 @@ const (
 		"holders":[{"owner":"r\u001b[31med","token":7,"limit":null,"held_ms":200,"expires_in_ms":14000,"metadata":{},
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":0,"via_node":"n2"}]}`
 	reportInLockDelay = `{"name":"report","state":"held","limit":1,"index":8,"queue_length":0,
-		"holders":[{"owner":"n1","token":9,"limit":1,"held_ms":2000,"expires_in_ms":599800,"metadata":{},"ended":"forced",
+		"holders":[{"owner":"n1","token":9,"limit":1,"held_ms":2000,"expires_in_ms":599800,"metadata":{},"end_reason":"force_released",
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":0,"via_node":"n2"}]}`
 	nightlyHistory = `{"name":"nightly","index":913,
 		"events":[{"event":"granted","owner":"web-0","token":42,"at":"2026-01-05T03:12:05.491Z","ago_ms":492000,"via_node":"n1","waited_ms":240000}],
-		"notable":[
+		"abnormal_events":[
 			{"event":"expired","owner":"web-2","token":40,"at":"2026-01-05T03:00:01Z","ago_ms":1216000,"via_node":"n3","held_ms":61000,"last_renewed_ago_ms":15010},
-			{"event":"forced","owner":"web-3","token":41,"at":"2026-01-05T03:01:00Z","ago_ms":1157000,"via_node":"n3","held_ms":5000,"why":"stuck\nsince noon"},
+			{"event":"force_released","owner":"web-3","token":41,"at":"2026-01-05T03:01:00Z","ago_ms":1157000,"via_node":"n3","held_ms":5000,"message":"stuck\nsince noon"},
 			{"event":"granted","owner":"web-0","token":42,"at":"2026-01-05T03:12:05.491Z","ago_ms":492000,"via_node":"n1","waited_ms":240000}]}`
 	bossLed = `{"name":"boss","index":5,"leader":{"owner":"web-0","value":"10.0.0.1:8080","token":48,"held_ms":60000,"expires_in_ms":14000,"metadata":{},
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":1000,"via_node":"n1"},
 		"candidates":[{"owner":"web-1","value":"10.0.0.2:8080","waited_ms":3000,"metadata":{},"via_node":"n2"}]}`
-	bossHistory    = `{"name":"boss","index":5,"events":[],"notable":[]}`
+	bossHistory    = `{"name":"boss","index":5,"events":[],"abnormal_events":[]}`
 	memberTemplate = `{"name":"%","id":"id-%","address":"127.0.0.1:1%","role":"voter","zone":null,"healthy":true,"last_contact_ms":5,"version":"devel"}`
 )
 
@@ -70,11 +70,11 @@ func TestLocks_PrintsTable(t *testing.T) {
 	s.on("GET /v1/locks", 200, `{"locks":[`+nightlyHeld+`,`+reportInLockDelay+`,`+tableShared+
 		`,{"name":"used","state":"free","limit":1,"holders":[],"index":3,"queue_length":0}],"next":null}`)
 	wantText(t, invokeOn(t, s, ExitOK, "locks", "--prefix", "n").stdout, `
-		LOCK     STATE   HOLDER                TOKEN  FOR    TIME LEFT       WAITING
-		nightly  held    web-0                 42     8m12s  9.1s            2
-		report   forced  n1                    9      2s     9m59s (forced)  0
-		table    held    r�[31med and 17 more  7      200ms  14s             0
-		used     free    -                     -      -      -               0
+		LOCK     STATE           HOLDER                TOKEN  FOR    TIME LEFT               WAITING
+		nightly  held            web-0                 42     8m12s  9.1s                    2
+		report   force_released  n1                    9      2s     9m59s (force_released)  0
+		table    held            r�[31med and 17 more  7      200ms  14s                     0
+		used     free            -                     -      -      -                       0
 	`)
 	if asked := strings.Join(s.requests(), "\n"); !strings.Contains(asked, "prefix=n") || strings.Contains(asked, "consistency") {
 		t.Errorf("asked %s", asked)
@@ -116,10 +116,10 @@ func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 		1        web-1   exclusive  12s
 		2        reader  shared     700ms
 
-		WHEN                 AGO     WHAT     WHO    TOKEN  VIA  DETAIL
-		2026-01-05 03:00:01  20m16s  expired  web-2  40     n3   held 1m1s, last renewed 15s before
-		2026-01-05 03:01:00  19m17s  forced   web-3  41     n3   held 5s, because: stuck�since noon
-		2026-01-05 03:12:05  8m12s   granted  web-0  42     n1   waited 4m
+		WHEN                 AGO     WHAT            WHO    TOKEN  VIA  DETAIL
+		2026-01-05 03:00:01  20m16s  expired         web-2  40     n3   held 1m1s, last renewed 15s before
+		2026-01-05 03:01:00  19m17s  force_released  web-3  41     n3   held 5s, because: stuck�since noon
+		2026-01-05 03:12:05  8m12s   granted         web-0  42     n1   waited 4m
 
 		the last 21m17s; one character is 21s
 		web-2  ==x
@@ -132,8 +132,8 @@ func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 	wantText(t, invokeOn(t, s, ExitOK, "show", "report").stdout, `
 		lock report is not held, but not yet available
 
-		HOLDER  TOKEN  SINCE                FOR  TIME LEFT       RENEWED  VIA
-		n1      9      2026-01-05 03:12:05  2s   9m59s (forced)  -        n2
+		HOLDER  TOKEN  SINCE                FOR  TIME LEFT               RENEWED  VIA
+		n1      9      2026-01-05 03:12:05  2s   9m59s (force_released)  -        n2
 
 		no history is available
 	`)
@@ -142,13 +142,13 @@ func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 // A force-released lock is unavailable to other clients until its lock-delay expires.
 func TestLocks_ForceReleased_ShowsLockDelay(t *testing.T) {
 	const forced = `{"name":"stuck","state":"held","limit":1,"index":8,"queue_length":0,
-		"holders":[{"owner":"n1","token":9,"limit":1,"held_ms":2000,"expires_in_ms":249742,"metadata":{},"ended":"forced",
+		"holders":[{"owner":"n1","token":9,"limit":1,"held_ms":2000,"expires_in_ms":249742,"metadata":{},"end_reason":"force_released",
 			"granted_at":"2026-01-05T03:12:05Z","last_renewed_ago_ms":0,"via_node":"n2"}]}`
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks", 200, `{"locks":[`+forced+`],"next":null}`)
 	wantText(t, invokeOn(t, s, ExitOK, "locks").stdout, `
-		LOCK   STATE   HOLDER  TOKEN  FOR  TIME LEFT      WAITING
-		stuck  forced  n1      9      2s   4m9s (forced)  0
+		LOCK   STATE           HOLDER  TOKEN  FOR  TIME LEFT              WAITING
+		stuck  force_released  n1      9      2s   4m9s (force_released)  0
 	`)
 }
 
@@ -229,7 +229,7 @@ func TestProgress_NewFailureKind_IsReported(t *testing.T) {
 	refusal := func(code string) error { return &client.Error{Code: code} }
 	dial := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	for i := range 10 {
-		for _, err := range []error{fmt.Errorf("port %d: %w", i, io.EOF), refusal(api.Unauthenticated), refusal(api.NoLeader), dial} {
+		for _, err := range []error{fmt.Errorf("port %d: %w", i, io.EOF), refusal(api.CodeUnauthenticated), refusal(api.CodeNoLeader), dial} {
 			m.reportFailure(err)
 		}
 	}
@@ -259,7 +259,7 @@ func TestFormatDuration_UsesTwoLargestUnits(t *testing.T) {
 }
 
 // localNodeJSON describes the node that responds in these tests.
-const localNodeJSON = `{"name":"n1","id":"i","role":"voter","version":null,"data_dir":null,"troubles":[]}`
+const localNodeJSON = `{"name":"n1","id":"i","role":"voter","version":null,"data_dir":null,"alarms":[]}`
 
 // clusterJSON returns a response to GET /v1/cluster whose health is always healthy.
 func clusterJSON(leader string, tolerance string, members ...string) string {
@@ -267,7 +267,7 @@ func clusterJSON(leader string, tolerance string, members ...string) string {
 		`,"term":3,"commit_index":20,"applied_index":18,"failure_tolerance":` + tolerance + `,"feature_level":1,"health":` + healthyJSON + `}`
 }
 
-const healthyJSON = `{"state":"healthy","says":"healthy: all is well","grants":true,"causes":[],"notes":[]}`
+const healthyJSON = `{"state":"healthy","message":"healthy: all is well","available":true,"causes":[],"notes":[]}`
 
 func TestStatus_EachState_HasItsExitCode(t *testing.T) {
 	t.Parallel()
@@ -279,9 +279,9 @@ func TestStatus_EachState_HasItsExitCode(t *testing.T) {
 		says   string
 	}{
 		{healthyJSON, ExitOK, "healthy: all is well\n\nRaft leader"},
-		{`{"state":"at_risk","says":"at risk: S","grants":true,"causes":["A","B"],"notes":["N"]}`, ExitAtRisk,
-			"at risk: S\n  A\n  B\nnote: N\n"},
-		{`{"state":"stopped","says":"stopped: S","grants":false,"causes":[],"notes":[]}`, ExitFailed, "stopped: S\n\n"},
+		{`{"state":"degraded","message":"degraded: S","available":true,"causes":["A","B"],"notes":["N"]}`, ExitDegraded,
+			"degraded: S\n  A\n  B\nnote: N\n"},
+		{`{"state":"unavailable","message":"unavailable: S","available":false,"causes":[],"notes":[]}`, ExitFailed, "unavailable: S\n\n"},
 	} {
 		s := newFakeSidecar(t)
 		answer := answer
@@ -327,7 +327,7 @@ func TestCommand_SidecarHangs_FailsFast(t *testing.T) {
 	t.Cleanup(func() { l.Close() })
 	for _, command := range []string{
 		"status", "status --ready", "members", "show x", "show x --output json", "locks --output json", "elections",
-		"release x --force", "release x --force --token 1 --reason stuck", "remove n1",
+		"release x --force", "release x --force --token 1 --message stuck", "remove n1",
 	} {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
@@ -353,10 +353,10 @@ func TestShow_NoQuorum_PrintsLocalState(t *testing.T) {
 		s.on("GET "+path+"?consistency=local", 200, local)
 	}
 	s.on("GET /v1/cluster", 200, strings.Replace(clusterJSON("null", "-1"), healthyJSON,
-		`{"state":"stopped","says":"stopped: no majority","grants":false,"causes":[],"notes":[]}`, 1))
+		`{"state":"unavailable","message":"unavailable: no majority","available":false,"causes":[],"notes":[]}`, 1))
 	began := time.Now()
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n",
-		"web-0", "showing the sidecar's last known state because the cluster is unavailable: stopped: no majority; run `sidelock status` for details")
+		"web-0", "showing the sidecar's last known state because the cluster is unavailable: unavailable: no majority; run `sidelock status` for details")
 	if took := time.Since(began); took > 3*stabilizeTimeout {
 		t.Errorf("it took %s", took)
 	}
@@ -396,16 +396,16 @@ func wantDetail(t *testing.T, shown, event, want string) {
 func TestShow_RenewalFailed_PrintsReason(t *testing.T) {
 	s := newFakeSidecar(t)
 	lost := func(name, reason, code string) string {
-		return fmt.Sprintf(`{"kind":"lock","name":%q,"owner":"web-0","token":42,"reason":%q,"why":null,"not_renewed":%s,"lost_ago_ms":9000}`,
+		return fmt.Sprintf(`{"kind":"lock","name":%q,"owner":"web-0","token":42,"reason":%q,"message":null,"renew_error":%s,"lost_ago_ms":9000}`,
 			name, reason, code)
 	}
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
 	s.on("GET /v1/locks/nightly/history", 200, nightlyHistory)
 	s.on("GET /v1/clients", 200, `{"clients":[],"total":0,"in_jeopardy":0,"lost":[`+lost("nightly", "expired", `"no_quorum"`)+`,`+
-		lost("nightly", "forced", "null")+`,`+lost("nightly-2", "expired", "null")+`]}`)
+		lost("nightly", "force_released", "null")+`,`+lost("nightly-2", "expired", "null")+`]}`)
 	wantDetail(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lost",
 		"because: its sidecar could not renew it in time (no_quorum)")
-	s.on("GET /v1/locks/nightly/history", 200, `{"name":"nightly","index":9,"notable":[],"events":[
+	s.on("GET /v1/locks/nightly/history", 200, `{"name":"nightly","index":9,"abnormal_events":[],"events":[
 		{"event":"released","owner":"web-0","token":42,"at":"2026-01-05T03:12:05Z","ago_ms":4000,"via_node":"n1","held_ms":61000,"last_renewed_ago_ms":14000}]}`)
 	wantDetail(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "released",
 		"held 1m1s, last renewed 14s before, because: its sidecar could not renew it in time (no_quorum)")
@@ -415,7 +415,7 @@ func TestShow_RenewalFailed_PrintsReason(t *testing.T) {
 func TestShow_LostInOutage_PrintsOutageDuration(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
-	s.on("GET /v1/locks/nightly/history", 200, `{"name":"nightly","index":9,"notable":[],"events":[
+	s.on("GET /v1/locks/nightly/history", 200, `{"name":"nightly","index":9,"abnormal_events":[],"events":[
 		{"event":"granted","owner":"web-0","token":42,"at":"2026-01-05T03:12:05Z","ago_ms":70000,"via_node":"n1","waited_ms":0},
 		{"event":"disconnected","owner":"web-0","token":42,"at":"2026-01-05T03:13:05Z","ago_ms":10000,"via_node":"n1","held_ms":9000,"last_renewed_ago_ms":1300}]}`)
 	wantDetail(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "disconnected",

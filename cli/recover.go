@@ -15,10 +15,10 @@ import (
 
 // recoverCommand implements `sidelock recover`, the last resort for a cluster that has permanently lost its quorum.
 type recoverCommand struct {
-	DataDir string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar, which must be stopped. Default: as for serve."`
-	Show    bool   `flag:"show" help:"Only show what the directory contains."`
-	Yes     bool   `flag:"yes" help:"Do not ask for confirmation."`
-	Stopped bool   `flag:"other-group-stopped" help:"Recover even though another cluster replaced this one. All of its nodes must be stopped."`
+	DataDir             string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar, which must be stopped. Default: as for serve."`
+	Show                bool   `flag:"show" help:"Only show what the directory contains."`
+	Yes                 bool   `flag:"yes" help:"Do not ask for confirmation."`
+	OtherClusterStopped bool   `flag:"other-cluster-stopped" help:"Recover even though another cluster replaced this one. All of its nodes must be stopped."`
 }
 
 // errShowOnly aborts the recovery once `sidelock recover --show` has described the directory.
@@ -46,10 +46,10 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 			return errShowOnly
 		case s.Err != nil:
 			return s.Err
-		case s.OtherCluster != "" && !v.Stopped:
+		case s.OtherCluster != "" && !v.OtherClusterStopped:
 			return fmt.Errorf("nothing was done: cluster %s has replaced this one, and both would grant "+
 				"the same locks. To join that cluster, move %s away and start the sidecar again. To continue with this "+
-				"directory instead, stop all nodes of that cluster and add --other-group-stopped", s.OtherCluster, s.Dir)
+				"directory instead, stop all nodes of that cluster and add --other-cluster-stopped", s.OtherCluster, s.Dir)
 		}
 		c.out.line(recoveryWarning, s.ClusterID)
 		if v.Yes {

@@ -77,7 +77,7 @@ func TestRecover_PrintsLogPositionAndWarning(t *testing.T) {
 	}
 	mustContain(t, r.stdout, "/var/lib/sidelock", "term 7, index 914, written 2026-01-05 03:12:05",
 		"cluster         cluster-a", "which has replaced cluster-z",
-		"3 leases, 1 held lock, 2 led elections, 0 waiters; last fencing token 48", "this one  voter  -", "web-1     voter  10.0.0.2:5626  n_b", "-         spare  -",
+		"3 leases, 1 held lock, 2 led elections, 0 waiters; last fencing token 48", "this one  voter      -", "web-1     voter      10.0.0.2:5626  n_b", "-         non-voter  -",
 		"highest term", "WARNING:", "never restarted with their old data",
 		"cluster cluster-b, which replaces cluster-a. Every fencing token from now on is above 4711.", "Next: start its sidecar",
 		"start those with --cluster-state existing: they join as new members.\n")
@@ -139,9 +139,9 @@ func TestRecover_SplitBrainRisk_RequiresOverride(t *testing.T) {
 	s.OtherCluster = "cluster-n"
 	r := recoverFrom(t, s, false, "", "--yes")
 	if r.proceeded || r.code != ExitFailed || !strings.Contains(r.stderr, "cluster-n has replaced this one") {
-		t.Errorf("without --other-group-stopped: %+v", r)
+		t.Errorf("without --other-cluster-stopped: %+v", r)
 	}
-	if r = recoverFrom(t, s, false, "", "--yes", "--other-group-stopped"); !r.proceeded || r.code != ExitOK {
+	if r = recoverFrom(t, s, false, "", "--yes", "--other-cluster-stopped"); !r.proceeded || r.code != ExitOK {
 		t.Errorf("with it: %+v", r)
 	}
 }

@@ -19,7 +19,7 @@ type releaseCommand struct {
 	Force     bool   `flag:"force" required:"" help:"Required, because this revokes the grants of other clients. To release your own, use the API with your lease ID."`
 	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"Kind of resource: lock or election."`
 	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, only show the holders."`
-	Reason    string `flag:"reason" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Without it, only show the holders."`
+	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Without it, only show the holders."`
 	Immediate bool   `flag:"immediate" help:"Free the lock immediately. Unsafe unless the holder is known to be dead."`
 	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Instead of NAME: revoke the grants of all names with this prefix."`
 	Owner     string `flag:"owner" placeholder:"OWNER" help:"Instead of NAME: revoke the grants of this owner, or of all processes of this host."`
@@ -46,7 +46,7 @@ func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 		return err
 	case len(grants) == 0:
 		return l.noSuchGrant()
-	case l.Reason == "" || l.Name != "" && l.Token == 0:
+	case l.Message == "" || l.Name != "" && l.Token == 0:
 		return l.dryRunError(grants)
 	}
 	released, longest, err := l.releaseAll(ctx, cl, grants)
@@ -96,13 +96,13 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 		}
 		for _, h := range e.Holders {
 			ofOwner := l.Owner == "" || l.Owner == h.Owner || l.Owner == hostOf(h.Owner)
-			alreadyForced := h.Ended == "forced" && !l.Immediate && l.Name == ""
+			alreadyForced := h.EndReason == "force_released" && !l.Immediate && l.Name == ""
 			if ofOwner && !alreadyForced && cmp.Or(l.Token, h.Token) == h.Token {
 				selected = append(selected, namedGrant{e.Name, h})
 			}
 		}
 	}
-	if len(selected) == 0 && l.Token != 0 && l.Reason != "" { // a single resource's holders may be truncated too
+	if len(selected) == 0 && l.Token != 0 && l.Message != "" { // a single resource's holders may be truncated too
 		selected = []namedGrant{{l.Name, api.Holder{Token: l.Token}}}
 	}
 	return selected, err
@@ -110,7 +110,7 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 
 // dryRunError returns an error that lists the first few grants and the flags needed to release them.
 func (l *releaseCommand) dryRunError(grants []namedGrant) error {
-	text, add := fmt.Sprintf("nothing was done. This selects %s:", plural(len(grants), "grant")), "--reason '…'"
+	text, add := fmt.Sprintf("nothing was done. This selects %s:", plural(len(grants), "grant")), "--message '…'"
 	for _, g := range grants[:min(len(grants), maxDetailRows)] {
 		text += "\n  " + sanitize(g.name+": "+describeHolder(client.KindLock, g.Holder))
 	}
@@ -152,7 +152,7 @@ func (l *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			resp, err := cl.ForceRelease(ctx, client.Kind(l.Kind), g.name, g.Token, l.Reason, l.Immediate)
+			resp, err := cl.ForceRelease(ctx, client.Kind(l.Kind), g.name, g.Token, l.Message, l.Immediate)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {

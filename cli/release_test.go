@@ -23,13 +23,13 @@ func newAdminSidecar(t *testing.T) (*fakeSidecar, string) {
 func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	out := invokeOn(t, s, ExitUsage, "release", "--force", "nightly", "--data-dir", dir)
-	mustContain(t, out.stderr, "nothing was done", "held by web-0 (commit=4f2a job=report) for 8m12s (token 42)", "add: --token 42 --reason")
-	out = invokeOn(t, s, ExitUsage, "release", "--force", "--kind", "election", "boss", "--reason", "x", "--data-dir", dir)
+	mustContain(t, out.stderr, "nothing was done", "held by web-0 (commit=4f2a job=report) for 8m12s (token 42)", "add: --token 42 --message")
+	out = invokeOn(t, s, ExitUsage, "release", "--force", "--kind", "election", "boss", "--message", "x", "--data-dir", dir)
 	mustContain(t, out.stderr, "boss: held by web-0 for 1m (token 48)")
 	s.on("GET /v1/locks/report", 200, reportInLockDelay)
 	out = invokeOn(t, s, ExitUsage, "release", "--force", "report", "--data-dir", dir)
 	mustContain(t, out.stderr, "\n  report: unavailable for another 9m59s after a forced release of n1 (token 9)",
-		"To release it add: --token 9 --reason")
+		"To release it add: --token 9 --message")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "idle", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant; `sidelock locks` shows")
 	for _, asked := range s.requests() {
@@ -45,23 +45,23 @@ func TestRelease_NoDataDir_QueriesSidecar(t *testing.T) {
 	s.on("GET /v1/cluster", 200, strings.Replace(clusterJSON(leaderOne, "1", voterOne), `"data_dir":null`,
 		`"data_dir":"`+dir+`"`, 1))
 	s.on("DELETE /v1/locks/nightly/holders/42", 200,
-		`{"name":"nightly","state":"forced","owner":"web-0","token":42,"free_in_ms":0}`)
-	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--reason", "stuck")
+		`{"name":"nightly","state":"force_released","owner":"web-0","token":42,"free_in_ms":0}`)
+	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--message", "stuck")
 	wantText(t, out.stdout, "revoked 1 grant; free now")
 }
 
 func TestRelease_UsesAdminSocket(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("DELETE /v1/locks/nightly/holders/42", 200,
-		`{"name":"nightly","state":"forced","owner":"web-0","token":42,"free_in_ms":8000}`)
-	args := []string{"release", "--force", "nightly", "--token", "42", "--reason", "stuck since noon", "--data-dir", dir}
+		`{"name":"nightly","state":"force_released","owner":"web-0","token":42,"free_in_ms":8000}`)
+	args := []string{"release", "--force", "nightly", "--token", "42", "--message", "stuck since noon", "--data-dir", dir}
 	out := invokeOn(t, s, ExitOK, args...)
 	wantText(t, out.stdout,
 		"The job may still be running: stop it. If it is certainly dead, repeat with `--immediate`.\n"+
 			"revoked 1 grant; free when the holder releases it, in 8s at the latest")
 	invokeOn(t, s, ExitOK, append(args, "--immediate")...)
 	asked := s.requests()
-	mustContain(t, asked[1], "/holders/42?", "reason=stuck")
+	mustContain(t, asked[1], "/holders/42?", "message=stuck")
 	mustContain(t, asked[3], "immediate=true")
 	if strings.Contains(asked[1], "immediate") {
 		t.Errorf("asked %s", asked[1])
@@ -72,7 +72,7 @@ func TestRelease_UsesAdminSocket(t *testing.T) {
 func TestRelease_HolderNotListed_ReleasesByToken(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("DELETE /v1/locks/nightly/holders/1042", 200, forcedResponse("web-9", 0))
-	args := []string{"release", "nightly", "--token", "1042", "--reason", "stuck", "--data-dir", dir}
+	args := []string{"release", "nightly", "--token", "1042", "--message", "stuck", "--data-dir", dir}
 	wantText(t, invokeOn(t, s, ExitOK, append(args, "--force")...).stdout, "revoked 1 grant; free now")
 	invokeOn(t, s, ExitUsage, append(args, "--force=false")...)
 }
@@ -104,21 +104,21 @@ func TestRelease_HolderIsSidelockRun_DoesNotSuggestKill(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, strings.Replace(nightlyHeld, `"job":"report"`, `"command":"job.sh"`, 1))
 	s.on("DELETE /v1/locks/nightly/holders/42", 200, forcedResponse("web-0:30728", 8000))
-	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--reason", "stuck", "--data-dir", dir)
+	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--message", "stuck", "--data-dir", dir)
 	mustContain(t, out.stdout, "sidelock is terminating job.sh of web-0; wait for it. Do not kill sidelock")
 	mustNotContain(t, out.stdout, "kill -9")
 }
 
 // forcedResponse returns the response to a forced release.
 func forcedResponse(owner string, freeIn int) string {
-	return fmt.Sprintf(`{"name":"nightly","state":"forced","owner":%q,"token":42,"free_in_ms":%d}`, owner, freeIn)
+	return fmt.Sprintf(`{"name":"nightly","state":"force_released","owner":%q,"token":42,"free_in_ms":%d}`, owner, freeIn)
 }
 
 func TestRelease_StaleToken_ExitsWithOne(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	for _, token := range []string{"41", "42"} {
 		s.on("DELETE /v1/locks/nightly/holders/"+token, 412, `{"code":"stale_token","title":"Token is not current","status":412}`)
-		out := invokeOn(t, s, ExitFailed, "release", "--force", "nightly", "--token", token, "--reason", "x", "--data-dir", dir)
+		out := invokeOn(t, s, ExitFailed, "release", "--force", "nightly", "--token", token, "--message", "x", "--data-dir", dir)
 		mustContain(t, out.stderr, "nothing was done: there is no such grant")
 	}
 }
@@ -171,18 +171,18 @@ func TestRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
 	s, dir := newSidecarWithManyLocks(t)
 	selected := []string{"release", "--force", "--prefix", "web.", "--owner", "web-1", "--data-dir", dir}
 	out := invokeOn(t, s, ExitUsage, selected...)
-	mustContain(t, out.stderr, "nothing was done. This selects 13 grants:\n  web.0: held by web-1:70", "add: --reason")
+	mustContain(t, out.stderr, "nothing was done. This selects 13 grants:\n  web.0: held by web-1:70", "add: --message")
 	for _, asked := range s.requests() {
 		if !strings.HasPrefix(asked, "GET ") {
 			t.Errorf("asked %s", asked)
 		}
 	}
-	out = invokeOn(t, s, ExitOK, append(selected, "--reason", "leaked")...)
+	out = invokeOn(t, s, ExitOK, append(selected, "--message", "leaked")...)
 	wantText(t, out.stdout, "revoked 12 grants; free when the holder releases it, in 11s at the latest") // one of the 13 was already gone
-	mustContain(t, strings.Join(s.requests(), "\n"), "prefix=web.", "web.3/holders/103?reason=leaked")
-	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "report", "--reason", "leaked", "--data-dir", dir)
+	mustContain(t, strings.Join(s.requests(), "\n"), "prefix=web.", "web.3/holders/103?message=leaked")
+	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "report", "--message", "leaked", "--data-dir", dir)
 	mustContain(t, out.stderr, "0 of 1 grants were revoked before an error: ")
-	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "nobody", "--reason", "leaked", "--data-dir", dir)
+	out = invokeOn(t, s, ExitFailed, "release", "--force", "--owner", "nobody", "--message", "leaked", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant")
 	for _, wrong := range [][]string{{"--owner", "a"}, {"--force", "--owner", "a", "nightly"}, {"--force", "--prefix", "a", "--token", "7"}, {}} {
 		invokeOn(t, s, ExitUsage, append([]string{"release"}, wrong...)...)

@@ -41,7 +41,7 @@ func (v *removeCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return errors.New("nothing was done: " + c.explain(err))
 	}
-	c.out.line("%s (%s) was removed from the cluster. If still running, it is now an agent and may rejoin after "+
+	c.out.line("%s (%s) was removed from the cluster. If still running, it is now a proxy and may rejoin after "+
 		"a minute or a restart, so stop it.", sanitize(displayName(found[0].MemberRef)), sanitize(found[0].ID))
 	return nil
 }

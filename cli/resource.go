@@ -29,7 +29,7 @@ func electionView(e api.Election) *resourceView {
 	if l := e.Leader; l != nil {
 		view.State, view.value, view.holderCount = "led", l.Value, 1
 		view.Holders = []api.Holder{{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor, ExpiresIn: l.ExpiresIn,
-			Metadata: l.Metadata, Provenance: &l.Provenance, Ended: l.Ended}}
+			Metadata: l.Metadata, GrantInfo: &l.GrantInfo, EndReason: l.EndReason}}
 	}
 	for _, c := range e.Candidates {
 		view.Queue = append(view.Queue, api.Waiter{Owner: c.Owner, Waited: c.Waited})

@@ -15,7 +15,7 @@ import (
 // roundVar names the variable that holds the round of a command run with --once-per or --round.
 const roundVar = envPrefix + "ROUND"
 
-// chooseRound validates --once-per, --round and --attempts, and determines the round that this invocation belongs to.
+// chooseRound validates --once-per, --round and --max-attempts, and determines the round that this invocation belongs to.
 func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 	flag := "round"
 	switch {
@@ -37,8 +37,8 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 			return c.flagError(flag, "%s", f.Detail)
 		}
 		r.round.name = r.Round
-	case c.isSet("attempts"):
-		return c.flagError("attempts", "requires --once-per or --round")
+	case c.isSet("max-attempts"):
+		return c.flagError("max-attempts", "requires --once-per or --round")
 	default:
 		return nil
 	}
@@ -54,7 +54,7 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 		}
 		r.TTL = max(r.TTL, longest)
 	}
-	return checkRange(c, "attempts", r.Attempts, 1, lease.MaxRuns)
+	return checkRange(c, "max-attempts", r.MaxAttempts, 1, lease.MaxRuns)
 }
 
 // maxWait returns how long to wait for the lock, or 0 for no limit. A round waits until shortly before the next one
@@ -101,7 +101,7 @@ func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 	if code == ExitOK && interactive {
 		text += ". To run it anyway, omit --once-per"
 	}
-	text = fmt.Sprintf("%s: %s %s", r.Lock[0], sanitize(r.round.name), text)
+	text = fmt.Sprintf("%s: %s %s", r.Names[0], sanitize(r.round.name), text)
 	if code == ExitOK {
 		h.progress.print("%s", text)
 		return nil
@@ -115,13 +115,13 @@ func (r *runCommand) describeRoundOutcome(err error, latest *api.Round, clock fu
 	where, same := ownerHost(latest.Owner), latest.Name == r.round.name
 	switch {
 	case same && latest.State == "done": // it may have finished just after the wait
-		return fmt.Sprintf("is done (%s, %s)", where, clock(latest.BeganAt.Add(latest.Took.Duration()))), ExitOK
+		return fmt.Sprintf("is done (%s, %s)", where, clock(latest.StartedAt.Add(latest.Duration.Duration()))), ExitOK
 	case errors.Is(err, client.ErrRoundDone):
 		return "is done", ExitOK
 	case errors.Is(err, client.ErrRoundFailed) && same && latest.State == "lost":
 		return fmt.Sprintf("started on %s but did not finish", where), ExitHeld
 	case errors.Is(err, client.ErrRoundFailed) && same:
-		return fmt.Sprintf("failed on %s (exit code %d) and will not be retried", where, orZero(latest.Exit)), ExitHeld
+		return fmt.Sprintf("failed on %s (exit code %d) and will not be retried", where, orZero(latest.ExitCode)), ExitHeld
 	case errors.Is(err, client.ErrRoundFailed):
 		return "failed and will not be retried", ExitHeld
 	case !errors.Is(err, client.ErrHeld):

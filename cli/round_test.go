@@ -16,8 +16,8 @@ func TestRound_NotRunHere_DescribesOutcome(t *testing.T) {
 	const mine = "2026-12-22T03:00"
 	three, clock := 3, func(at time.Time) string { return at.Format("15:04") }
 	last := func(name, state string, exit *int) api.Round {
-		return api.Round{Name: name, State: state, Exit: exit, Owner: "web-0:4711",
-			BeganAt: time.Date(2026, 12, 22, 3, 0, 0, 0, time.UTC), Took: api.Milliseconds(12 * time.Minute / time.Millisecond)}
+		return api.Round{Name: name, State: state, ExitCode: exit, Owner: "web-0:4711",
+			StartedAt: time.Date(2026, 12, 22, 3, 0, 0, 0, time.UTC), Duration: api.Milliseconds(12 * time.Minute / time.Millisecond)}
 	}
 	for _, c := range []struct {
 		err    error
@@ -60,7 +60,7 @@ func TestProgress_RoundWaitsForQuorum_ReportsOnce(t *testing.T) {
 	m.sidecarTimeout = time.Hour
 	m.setWaitDeadline("02:59")
 	for range 3 {
-		m.reportFailure(&client.Error{Status: 503, Code: api.NoQuorum})
+		m.reportFailure(&client.Error{Status: 503, Code: api.CodeNoQuorum})
 	}
 	m.reportFailure(errors.New("no sidecar answers"))
 	m.out.flush()
@@ -73,21 +73,21 @@ func TestProgress_RoundWaitsForQuorum_ReportsOnce(t *testing.T) {
 // oncePerArgs returns the arguments for a daily job whose round started in the current hour, so that the next round
 // is far away whenever the test runs.
 func oncePerArgs(more ...string) []string {
-	return append([]string{"run", "--lock", "nightly", "--once-per", fmt.Sprintf("0 %d * * *", time.Now().Hour())}, more...)
+	return append([]string{"run", "nightly", "--once-per", fmt.Sprintf("0 %d * * *", time.Now().Hour())}, more...)
 }
 
 func TestRunOncePer_Granted_SendsRoundAndExitCode(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, oncePerArgs("--attempts", "2", "--", "sh", "-c", `echo "round $SIDELOCK_ROUND"; exit 3`)...)
+	p := startSidelock(t, s, oncePerArgs("--max-attempts", "2", "--", "sh", "-c", `echo "round $SIDELOCK_ROUND"; exit 3`)...)
 	h := s.nextStream(t)
 	name := h.form.Get("round")
-	if _, err := time.Parse("2006-01-02T15:04", name); err != nil || h.form.Get("attempts") != "2" || h.form.Get("next") == "" {
+	if _, err := time.Parse("2006-01-02T15:04", name); err != nil || h.form.Get("max_attempts") != "2" || h.form.Get("next_run_in") == "" {
 		t.Errorf("%v, %v", err, h.form)
 	}
 	h.grantLock(17, longTTL, longTTL)
 	d := s.nextRelease(t)
-	if got := d.form.Get("exit"); got != "3" || d.form.Has("unused") {
+	if got := d.form.Get("exit_code"); got != "3" || d.form.Has("not_started") {
 		t.Errorf("released with %v", d.form)
 	}
 	close(d.proceed)
@@ -101,7 +101,7 @@ func TestRunOncePer_NoTTLFlag_UsesLongTTL(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	for flags, want := range map[string]string{"0 0 * * *": "5m0s", "*/20 * * * *": "2m0s", "* * * * *": "15s"} {
-		startSidelock(t, s, "run", "--lock", "nightly", "--once-per", flags, "--", "sh", "-c", ":")
+		startSidelock(t, s, "run", "nightly", "--once-per", flags, "--", "sh", "-c", ":")
 		if got := s.nextStream(t).form.Get("ttl"); got != want {
 			t.Errorf("--once-per %s: TTL %s, want %s", flags, got, want)
 		}
@@ -129,9 +129,9 @@ func TestRunOncePer_LostWhileJobRuns_OmitsExitCode(t *testing.T) {
 	h := s.nextStream(t)
 	h.grantLock(17, 5*time.Minute, 5*time.Minute)
 	p.out.await(t, "ready")
-	h.send(`{"event":"lost","reason":"forced","why":"stuck"}`)
+	h.send(`{"event":"lost","reason":"force_released","message":"stuck"}`)
 	d := s.nextRelease(t)
-	if d.form.Has("exit") {
+	if d.form.Has("exit_code") {
 		t.Errorf("released with %v", d.form)
 	}
 	close(d.proceed)

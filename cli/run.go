@@ -12,24 +12,25 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// runCommand implements `sidelock run --lock NAME -- CMD…`.
+// runCommand implements `sidelock run NAME… -- CMD…`.
 type runCommand struct {
-	Lock     []string      `flag:"lock" required:"" placeholder:"NAME" help:"Name of the lock. Repeat it to acquire several locks atomically."`
-	Wait     time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
-	NoWait   bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
-	Shared   bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
-	Limit    int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
-	OncePer  string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Raises the default --ttl to at most 5m."`
-	Round    string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
-	Attempts int           `flag:"attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
+	Names       []string      // the locks, which are acquired atomically
+	Wait        time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
+	NoWait      bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
+	Shared      bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
+	Limit       int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
+	OncePer     string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Raises the default --ttl to at most 5m."`
+	Round       string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
+	MaxAttempts int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
 	holdFlags
 
 	round scheduledRound // this invocation's round; the name is empty if there is none
 }
 
-const runHelp = `Hold a lock while CMD runs. CMD gets the fencing token in $FENCING_TOKEN: send
-it with each write to the resource that the lock protects. The exit code is that
-of CMD (128 + N if signal N killed it), or:
+const runHelp = `Hold the lock NAME while CMD runs. Several names are acquired atomically. CMD
+gets the fencing token in $FENCING_TOKEN: send it with each write to the
+resource that the lock protects. The exit code is that of CMD (128 + N if signal
+N killed it), or:
 
   2    usage error
   75   another client holds the lock (--no-wait, --wait)
@@ -39,7 +40,7 @@ of CMD (128 + N if signal N killed it), or:
 
 This line in the crontab of every machine runs a nightly job on one of them:
 
-  @daily  /usr/local/bin/sidelock run --lock job --once-per @daily -- /opt/job
+  @daily  /usr/local/bin/sidelock run job --once-per @daily -- /opt/job
 
 Give --once-per the same schedule as the crontab entry, such as '0 3 * * *'. The
 job runs once per scheduled time, on the first machine to acquire the lock. The
@@ -56,6 +57,8 @@ use sudo sidelock run …, not sidelock run … sudo. If sidelock is killed with
 SIGKILL, the lock is released immediately. CMD is then killed only on Linux, and
 its child processes keep running.`
 
+func (r *runCommand) setArguments(args []string) { r.Names = args }
+
 // Run holds the lock while the command runs.
 func (r *runCommand) Run(c *invocation) error {
 	if err := r.check(c); err != nil {
@@ -66,12 +69,12 @@ func (r *runCommand) Run(c *invocation) error {
 		options.Limit = client.NoLimit
 	}
 	if r.round.name != "" {
-		options.Round, options.Attempts = r.round.name, r.Attempts
+		options.Round, options.MaxAttempts = r.round.name, r.MaxAttempts
 	}
 	if !r.round.next.IsZero() {
-		options.Next = r.round.next.Sub(now)
+		options.NextRunIn = r.round.next.Sub(now)
 	}
-	h, err := r.prepare(c, client.KindLock, r.Lock, options)
+	h, err := r.prepare(c, client.KindLock, r.Names, options)
 	if err != nil {
 		return err
 	}
@@ -85,20 +88,20 @@ func (r *runCommand) Run(c *invocation) error {
 	r.warnScheduleMismatch(h, now)
 	lock, err := h.acquire(func(ctx context.Context) (grant, error) {
 		if r.NoWait || c.isSet("wait") && r.Wait == 0 {
-			if len(r.Lock) > 1 {
-				return h.client.TryLockAll(ctx, r.Lock, h.holdOptions())
+			if len(r.Names) > 1 {
+				return h.client.TryLockAll(ctx, r.Names, h.holdOptions())
 			}
-			return h.client.TryLock(ctx, r.Lock[0], h.options)
+			return h.client.TryLock(ctx, r.Names[0], h.options)
 		}
 		if maxWait > 0 {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeoutCause(ctx, maxWait, waitTimeoutError(maxWait))
 			defer cancel()
 		}
-		if len(r.Lock) > 1 {
-			return h.client.LockAll(ctx, r.Lock, h.holdOptions())
+		if len(r.Names) > 1 {
+			return h.client.LockAll(ctx, r.Names, h.holdOptions())
 		}
-		return h.client.Lock(ctx, r.Lock[0], h.options)
+		return h.client.Lock(ctx, r.Names[0], h.options)
 	})
 	if err != nil {
 		return r.acquireError(h, err)
@@ -116,19 +119,14 @@ func (r *runCommand) Run(c *invocation) error {
 
 // check returns an error if the flags contradict each other or are out of range.
 func (r *runCommand) check(c *invocation) error {
-	for _, name := range r.Lock {
-		if err := c.checkName("lock", name); err != nil {
-			return err
-		}
-	}
 	for _, flag := range []string{"once-per", "round", "limit", "shared"} {
-		if len(r.Lock) > 1 && c.isSet(flag) {
+		if len(r.Names) > 1 && c.isSet(flag) {
 			return c.flagError(flag, "cannot be used with multiple locks")
 		}
 	}
 	switch {
-	case len(r.Lock) > lease.MaxMultiLock:
-		return c.flagError("lock", "is given more than %d times", lease.MaxMultiLock)
+	case len(r.Names) > lease.MaxMultiLock:
+		return usageError(fmt.Sprintf("got %d lock names; at most %d can be acquired together", len(r.Names), lease.MaxMultiLock))
 	case r.NoWait && c.isSet("wait"):
 		return c.flagError("no-wait", "contradicts --wait")
 	case r.Shared && c.isSet("limit"):
@@ -172,7 +170,7 @@ func (r *runCommand) acquireError(h *holdRunner, err error) error {
 // lostError returns the error for a run whose lock was lost. If the command was started, the supervisor has already
 // printed the reason.
 func (r *runCommand) lostError(v runResult, command string) error {
-	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", strings.Join(r.Lock, ","),
+	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", strings.Join(r.Names, ","),
 		command, v.status.describe())
 	if !v.started {
 		what = fmt.Sprintf("%s; it was lost before %s was started", describeLoss(v.lost), command)
@@ -182,13 +180,13 @@ func (r *runCommand) lostError(v runResult, command string) error {
 		again += ", without --once-per and --round"
 	}
 	return &exitError{code: ExitLost,
-		text: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, r.Lock[0], again)}
+		text: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, r.Names[0], again)}
 }
 
 // requireCommand returns an error if no command follows --.
 func (c *invocation) requireCommand() error {
 	if len(c.command) == 0 || c.command[0] == "" {
-		return usageError("the command to run is missing: put it after --")
+		return errMissingCommand
 	}
 	return nil
 }

@@ -130,7 +130,7 @@ func runOnTerminal(t *testing.T, validFor time.Duration, command []string) (*fak
 	t.Helper()
 	s := newFakeSidecar(t)
 	p, keyboard := startOnTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s,
-		append([]string{"run", "--lock", "nightly", "--ttl", longTTL.String()}, command...)...)
+		append([]string{"run", "nightly", "--ttl", longTTL.String()}, command...)...)
 	job, err := strconv.Atoi(p.out.await(t, `job (\d+)\n`)[1])
 	if err != nil {
 		t.Fatal(err)
@@ -263,7 +263,7 @@ func runUnderSystemd(t *testing.T, s *fakeSidecar, args ...string) *testProcess 
 	defer socket.Close()
 	return startSidelockWith(t, &exec.Cmd{Path: "/bin/sh", ExtraFiles: []*os.File{socket}, Args: []string{"sh", "-c",
 		`export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_PIDFDID=7 WATCHDOG_PID=$$ WATCHDOG_USEC=30000000; exec "$@"`, "sh"}},
-		s, append([]string{"run", "--lock", "nightly", "--"}, args...)...)
+		s, append([]string{"run", "nightly", "--"}, args...)...)
 }
 
 func TestRun_UnderSystemd_CommandHasSocketsAndWatchdog(t *testing.T) {
@@ -288,7 +288,7 @@ func runWithWatchdog(t *testing.T, s *fakeSidecar) (mustPing func(times int)) {
 	}
 	t.Cleanup(func() { systemd.Close() })
 	startSidelockWith(t, &exec.Cmd{Env: append(os.Environ(), "NOTIFY_SOCKET="+systemd.LocalAddr().String(), "WATCHDOG_USEC=100000")},
-		s, "run", "--lock", "nightly", "--", "true")
+		s, "run", "nightly", "--", "true")
 	return func(times int) {
 		t.Helper()
 		for range times {
@@ -325,7 +325,7 @@ func TestRun_PreexistingChild_IsLeftAlone(t *testing.T) {
 	s := newFakeSidecar(t)
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c",
 		`(exec 3<>"$ALIVE"; exec timeout 1000 sleep 1000 >/dev/null 2>&1) & echo pid $!; exec "$@"`, "sh"}}
-	p := startSidelockWith(t, shell, s, "run", "--lock", "nightly", "--", "sh", "-c", "exit 3")
+	p := startSidelockWith(t, shell, s, "run", "nightly", "--", "sh", "-c", "exit 3")
 	h := s.nextStream(t)
 	h.grantLock(17, longTTL, longTTL)
 	p.watchCommand()
@@ -340,7 +340,7 @@ func TestRun_UnrelatedOrphan_IsLeftAlone(t *testing.T) {
 	s := newFakeSidecar(t)
 	helper := `exec 3<>"$ALIVE"; until [ -e "$ALIVE.go" ]; do sleep 0.05; done; (timeout 1000 sleep 1000 >/dev/null 2>&1 & echo pid $!); echo left`
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c", "(" + helper + `) & exec "$@"`, "sh"}}
-	p := startSidelockWith(t, shell, s, "run", "--lock", "nightly", "--", "sh", "-c",
+	p := startSidelockWith(t, shell, s, "run", "nightly", "--", "sh", "-c",
 		`echo ready; until [ -e "$ALIVE.end" ]; do sleep 0.05; done; exit 3`)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")
@@ -360,7 +360,7 @@ func TestRun_UnrelatedOrphan_IsLeftAlone(t *testing.T) {
 func TestRun_CtrlZWithoutShell_Resumes(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p, keyboard := startOnTerminal(t, s, append([]string{"run", "--lock", "nightly", "--ttl", longTTL.String()},
+	p, keyboard := startOnTerminal(t, s, append([]string{"run", "nightly", "--ttl", longTTL.String()},
 		shellArgs(`trap 'echo went on' CONT; echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...)...)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")

@@ -13,7 +13,7 @@ func TestRun_NestedUnderSameLock_IsRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	inner := asProgramVar + "=yes " + executable + " run --lock "
+	inner := asProgramVar + "=yes " + executable + " run "
 	for name, tc := range map[string]struct{ outer, flags string }{
 		"exclusive":           {outer: "1"},
 		"exclusive in shared": {outer: "0"},
@@ -25,7 +25,7 @@ func TestRun_NestedUnderSameLock_IsRejected(t *testing.T) {
 			s.on("GET /v1/locks/nightly", 200,
 				`{"name":"nightly","state":"held","limit":1,"index":9,"holders":[{"owner":"me","token":17,"limit":`+tc.outer+`,"held_ms":8200}]}`)
 			script := inner + `between -- sh -c '` + inner + `nightly` + tc.flags + ` -- echo ran'; echo nested: $?`
-			p := startSidelock(t, s, append([]string{"run", "--lock", "nightly"}, shellArgs(script)...)...)
+			p := startSidelock(t, s, append([]string{"run", "nightly"}, shellArgs(script)...)...)
 			s.nextStream(t).grantLock(17, longTTL, longTTL)
 			s.nextStream(t).grantLock(18, longTTL, longTTL)
 			d := s.nextRelease(t)

@@ -15,7 +15,7 @@ func TestRun_LockLost_OnLostFinishesBeforeRelease(t *testing.T) {
 	stopped := t.TempDir() + "/stopped"
 	s, p, h, _ := runNightly(t, longTTL, longTTL,
 		append([]string{"--on-lost", "sleep 0.5; echo $$ >" + stopped}, shellArgs("exec sleep 1000")...)...)
-	h.send(`{"event":"lost","reason":"forced"}`)
+	h.send(`{"event":"lost","reason":"force_released"}`)
 	d := s.nextRelease(t)
 	if _, err := os.Stat(stopped); err != nil {
 		t.Errorf("lock was released before --on-lost finished: %v", err)
@@ -53,7 +53,7 @@ func TestRun_DockerWithoutOnLost_PrintsHint(t *testing.T) {
 	}
 	for _, onLost := range []string{"", "docker kill report"} {
 		s := newFakeSidecar(t)
-		args := []string{"run", "--lock", "nightly", "--", docker, "run", "report"}
+		args := []string{"run", "nightly", "--", docker, "run", "report"}
 		if onLost != "" {
 			args = append([]string{"run", "--on-lost", onLost}, args[1:]...)
 		}

@@ -13,12 +13,12 @@ import (
 	"time"
 )
 
-// runNightly starts `sidelock run --lock nightly` and grants the lock for validFor.
+// runNightly starts `sidelock run nightly` and grants the lock for validFor.
 func runNightly(t *testing.T, ttl, validFor time.Duration, args ...string) (*fakeSidecar, *testProcess, *fakeStream,
 	time.Time) {
 	t.Helper()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly", "--ttl", ttl.String()}, args...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--ttl", ttl.String()}, args...)...)
 	h := s.nextStream(t)
 	deadline := time.Now().Add(validFor)
 	h.grantLock(17, ttl, validFor)
@@ -35,7 +35,7 @@ const (
 func expectRelease(t *testing.T, s *fakeSidecar, h *fakeStream, p *testProcess) {
 	t.Helper()
 	d := s.nextRelease(t)
-	if d.path != "/v1/locks/nightly" || d.lease != h.lease || d.form.Has("unused") {
+	if d.path != "/v1/locks/nightly" || d.lease != h.lease || d.form.Has("not_started") {
 		t.Errorf("released %s with lease %q and %v, held with %q", d.path, d.lease, d.form, h.lease)
 	}
 	if groupAlive(p.commandPID()) {
@@ -78,7 +78,7 @@ func TestRun_APIKey_IsNotPassedToCommand(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	cmd := &exec.Cmd{Env: append(os.Environ(), apiKeyVar+"="+testKey)}
-	p := startSidelockWith(t, cmd, s, append([]string{"run", "--lock", "nightly"}, shellArgs("echo key: ${SIDELOCK_API_KEY-none}")...)...)
+	p := startSidelockWith(t, cmd, s, append([]string{"run", "nightly"}, shellArgs("echo key: ${SIDELOCK_API_KEY-none}")...)...)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, `key: none\n`)
 	close(s.nextRelease(t).proceed)
@@ -90,7 +90,7 @@ func TestRun_VariableForRunFlag_IsIgnored(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	cmd := &exec.Cmd{Env: append(os.Environ(), "SIDELOCK_LIMIT=3")}
-	p := startSidelockWith(t, cmd, s, append([]string{"run", "--lock", "disk"}, shellArgs("echo limit: $SIDELOCK_LIMIT")...)...)
+	p := startSidelockWith(t, cmd, s, append([]string{"run", "disk"}, shellArgs("echo limit: $SIDELOCK_LIMIT")...)...)
 	h := s.nextStream(t)
 	if h.form.Has("limit") {
 		t.Errorf("asked for %v", h.form)
@@ -105,7 +105,7 @@ func TestRun_VariableForRunFlag_IsIgnored(t *testing.T) {
 func TestRun_MultipleLocks_AreAcquiredAtomically(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "b", "--lock", "a"}, shellArgs("echo $SIDELOCK_LOCK, $FENCING_TOKEN, $SIDELOCK_HELD")...)...)
+	p := startSidelock(t, s, append([]string{"run", "b", "a"}, shellArgs("echo $SIDELOCK_LOCK, $FENCING_TOKEN, $SIDELOCK_HELD")...)...)
 	h := s.nextStream(t)
 	if got := h.form.Get("names"); h.path != "/v1/holds" || got != "b,a" {
 		t.Errorf("asked %s for %q", h.path, got)
@@ -125,7 +125,7 @@ func TestRun_ServerFlag_IsPassedToCommand(t *testing.T) {
 	t.Parallel()
 	s, other := newFakeSidecar(t), newFakeSidecar(t)
 	key := writeTempFile(t, "key", testKey)
-	p := startSidelock(t, other, append([]string{"run", "--lock", "nightly", "--server", s.URL, "--api-key-file", key},
+	p := startSidelock(t, other, append([]string{"run", "nightly", "--server", s.URL, "--api-key-file", key},
 		shellArgs("echo $SIDELOCK_SERVER $SIDELOCK_API_KEY_FILE")...)...)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, regexp.QuoteMeta(s.URL+" "+key))
@@ -136,7 +136,7 @@ func TestRun_ServerFlag_IsPassedToCommand(t *testing.T) {
 func TestRun_SendsFlagsToSidecar(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	startSidelock(t, s, "run", "--lock", "nightly", "--ttl", "9s", "--wait", "30s", "--limit", "3", "--owner", "me",
+	startSidelock(t, s, "run", "nightly", "--ttl", "9s", "--wait", "30s", "--limit", "3", "--owner", "me",
 		"--", "sh", "-c", ":")
 	form := s.nextStream(t).form
 	for name, want := range map[string]string{"ttl": "9s", "limit": "3", "owner": "me",
@@ -145,7 +145,7 @@ func TestRun_SendsFlagsToSidecar(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
-	startSidelock(t, s, "run", "--lock", "nightly", "--shared", "--no-wait", "--", "sh", "-c", ":")
+	startSidelock(t, s, "run", "nightly", "--shared", "--no-wait", "--", "sh", "-c", ":")
 	form = s.nextStream(t).form
 	if form.Get("mode") != "shared" || form.Get("wait") != "0s" || !strings.Contains(form.Get("owner"), ":") {
 		t.Errorf("%v", form)
@@ -178,7 +178,7 @@ func TestRun_SignalIgnoredAtStart_StaysIgnored(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c", `trap '' INT HUP; exec "$@"`, "sh"}}
-	p := startSidelockWith(t, shell, s, append([]string{"run", "--lock", "nightly", "--ttl", longTTL.String()},
+	p := startSidelockWith(t, shell, s, append([]string{"run", "nightly", "--ttl", longTTL.String()},
 		shellArgs("trap 'echo usr1' USR1; trap 'echo usr2' USR2; echo ready; while :; do sleep 0.05; done")...)...)
 	h := s.nextStream(t)
 	h.grantLock(17, longTTL, longTTL)
@@ -238,7 +238,7 @@ func TestRun_StderrBlocked_KillsCommandBeforeDeadline(t *testing.T) {
 	fillPipe(t, writing)
 	s := newFakeSidecar(t)
 	p := startSidelockWith(t, &exec.Cmd{Stderr: writing}, s,
-		append([]string{"run", "--lock", "nightly", "--ttl", longTTL.String(), "--kill-after", "500ms"}, shellArgs(loopForever)...)...)
+		append([]string{"run", "nightly", "--ttl", longTTL.String(), "--kill-after", "500ms"}, shellArgs(loopForever)...)...)
 	writing.Close()
 	h := s.nextStream(t)
 	deadline := time.Now().Add(3 * time.Second)
@@ -295,11 +295,11 @@ func TestRun_ForceReleased_AllowsGracefulExit(t *testing.T) {
 		append([]string{"--kill-after", "20s"}, shellArgs(
 			"trap 'echo cleaning; exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)...)
 	p.out.await(t, "ready")
-	h.send(`{"event":"lost","reason":"forced","why":"stuck since noon"}`)
+	h.send(`{"event":"lost","reason":"force_released","message":"stuck since noon"}`)
 	expectRelease(t, s, h, p)
 	p.wantExit(ExitLost)
 	mustContain(t, p.out.String(), "cleaning")
-	mustContain(t, p.log.String(), "forced: stuck since noon")
+	mustContain(t, p.log.String(), "force_released: stuck since noon")
 }
 
 func TestRun_LeftoverProcesses_AreKilledBeforeRelease(t *testing.T) {
@@ -318,7 +318,7 @@ func TestRun_LockHeld_Exits75AndNamesHolder(t *testing.T) {
 	refusal := `423 {"code":"lock_held","title":"Lock is held","status":423,"retryable":true,"queue_length":1,` + holders
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, `{"name":"nightly","state":"held","limit":1,"index":9,`+holders)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly", "--no-wait"}, shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--no-wait"}, shellArgs("echo ran")...)...)
 	s.nextStream(t).send("%s", refusal)
 	p.wantExit(ExitHeld)
 	p.log.await(t, `sidelock run: lock nightly: held by web-1 for 8m12s \(token 16\)\n`)
@@ -332,7 +332,7 @@ func TestRun_WaitTimeout_Exits75(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200,
 		`{"name":"nightly","state":"held","limit":1,"index":9,"holders":[{"owner":"web-1","token":16,"limit":1,"held_ms":8200,"expires_in_ms":9100}]}`)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly", "--wait", "1s"}, shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", "1s"}, shellArgs("echo ran")...)...)
 	h := s.nextStream(t)
 	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
 	p.wantExit(ExitHeld)
@@ -348,7 +348,7 @@ func TestRun_NoTerminal_ReportsWaitOnce(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200,
 		`{"name":"nightly","state":"held","limit":1,"index":9,"holders":[{"owner":"web-1","token":16,"limit":1,"held_ms":8200,"expires_in_ms":9100}]}`)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly"}, shellArgs("exit 0")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly"}, shellArgs("exit 0")...)...)
 	h := s.nextStream(t)
 	h.send(`{"event":"queued","position":2,"lease":%q}`, h.lease)
 	p.log.await(t, `sidelock run: waiting for lock nightly, queue position 2, held by web-1 for 8\.2s \(token 16\)\n`)
@@ -366,7 +366,7 @@ func TestRun_NoResponse_IsNotReportedAsHeld(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 503,
 		`{"code":"no_leader","title":"No Raft leader","status":503,"retryable":true,"detail":"wait"}`)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly", "--wait", "300ms"}, shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", "300ms"}, shellArgs("echo ran")...)...)
 	p.wantExit(ExitFailed)
 	mustContain(t, p.log.String(), "sidecar is unreachable")
 }
@@ -376,7 +376,7 @@ func TestRun_SidecarDown_GivesAdviceWhileRetrying(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.Close()
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly"}, shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly"}, shellArgs("echo ran")...)...)
 	p.log.await(t, `connection refused; no sidecar is running at http://.*: read the end of its log, start it .*; trying again\n`)
 	p.signal(syscall.SIGINT)
 	p.awaitExit()
@@ -386,7 +386,7 @@ func TestRun_SidecarDown_GivesAdviceWhileRetrying(t *testing.T) {
 func TestRun_WaitExpiresBeforeResponse_SuggestsStatus(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly", "--wait", "300ms"}, shellArgs("exit 0")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", "300ms"}, shellArgs("exit 0")...)...)
 	s.nextStream(t) // never gets a response
 	p.wantExit(ExitFailed)
 	mustContain(t, p.log.String(), "waited 300ms", "no response received in time; `sidelock status` shows")
@@ -395,7 +395,7 @@ func TestRun_WaitExpiresBeforeResponse_SuggestsStatus(t *testing.T) {
 func TestRun_SignalWhileWaiting_LeavesQueue(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"run", "--lock", "nightly"}, shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly"}, shellArgs("echo ran")...)...)
 	h := s.nextStream(t)
 	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
 	p.signal(syscall.SIGTERM)
@@ -411,7 +411,7 @@ func TestRun_SignalWhileWaiting_LeavesQueue(t *testing.T) {
 func TestRun_ScriptWithoutShebang_RunsUnderShell(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, "run", "--lock", "nightly", "--", writeProgram(t, 0o700, "echo $FENCING_TOKEN $1; exit 7\n"), "fast")
+	p := startSidelock(t, s, "run", "nightly", "--", writeProgram(t, 0o700, "echo $FENCING_TOKEN $1; exit 7\n"), "fast")
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "17 fast\n")
 	close(s.nextRelease(t).proceed)
@@ -432,12 +432,12 @@ func TestRun_InvalidCommand_FailsBeforeWaiting(t *testing.T) {
 		writeProgram(t, 0o700, "\x00\x01"):    {ExitNotExecutable, "neither a script nor an executable"},
 	} {
 		s := newFakeSidecar(t)
-		p := startSidelock(t, s, "run", "--lock", "nightly", "--", command)
+		p := startSidelock(t, s, "run", "nightly", "--", command)
 		if strings.HasPrefix(want.says, "neither") { // only detectable by executing it
 			h := s.nextStream(t)
 			h.grantLock(17, longTTL, longTTL)
 			d := s.nextRelease(t)
-			if d.form.Get("unused") != "true" {
+			if d.form.Get("not_started") != "true" {
 				t.Error("the run counts, although the command never ran")
 			}
 			close(d.proceed)

@@ -28,7 +28,7 @@ Jobs on several machines need a cluster. Run this on three machines, changing
 only --peer-addr (and --node, if the host names are not unique):
 
   sidelock serve --cluster-name prod --peer-secret-file peer.secret \
-      --peer-addr 10.0.0.1:5626 --cluster-size 3 \
+      --peer-addr 10.0.0.1:5626 --bootstrap-expect 3 \
       --join 10.0.0.1:5626,10.0.0.2:5626,10.0.0.3:5626
 
 All nodes share the same peer.secret. Generate it once:

@@ -24,23 +24,23 @@ func TestServe_BadClusterFlags_NamesFlag(t *testing.T) {
 		args string
 		want []string
 	}{
-		{"cluster size too large", "--cluster-size 65 --join 127.0.0.1:1", []string{"--cluster-size: 65 is not between 1 and 64"}},
-		{"join DNS without port", "--cluster-size 3 --join dns:web", []string{"--join: ", "dns:name:port"}},
-		{"join DNS with port 0", "--cluster-size 3 --join dns:web:0", []string{"--join: ", "port 0"}},
-		{"join DNS of an address", "--cluster-size 3 --join dns:10.0.0.1:5626", []string{"--join: ", "omit the dns: prefix"}},
-		{"join SRV with a port", "--cluster-size 3 --join srv:web:5626", []string{"--join: ", "srv:name"}},
-		{"join file without path", "--cluster-size 3 --join file:", []string{"--join: ", "file:path"}},
-		{"join DNS from loopback", "--cluster-size 3 --join dns:web:5626", []string{"--peer-advertise: is 127.0.0.1:5626, which dns:web:5626 cannot dial"}},
+		{"cluster size too large", "--bootstrap-expect 65 --join 127.0.0.1:1", []string{"--bootstrap-expect: 65 is not between 1 and 64"}},
+		{"join DNS without port", "--bootstrap-expect 3 --join dns:web", []string{"--join: ", "dns:name:port"}},
+		{"join DNS with port 0", "--bootstrap-expect 3 --join dns:web:0", []string{"--join: ", "port 0"}},
+		{"join DNS of an address", "--bootstrap-expect 3 --join dns:10.0.0.1:5626", []string{"--join: ", "omit the dns: prefix"}},
+		{"join SRV with a port", "--bootstrap-expect 3 --join srv:web:5626", []string{"--join: ", "srv:name"}},
+		{"join file without path", "--bootstrap-expect 3 --join file:", []string{"--join: ", "file:path"}},
+		{"join DNS from loopback", "--bootstrap-expect 3 --join dns:web:5626", []string{"--peer-advertise: is 127.0.0.1:5626, which dns:web:5626 cannot dial"}},
 		{"cluster state", "--cluster-state old", []string{`--cluster-state: "old" is not one of new, existing`}},
 		{"existing without join", "--cluster-state existing", []string{"--join: is missing: --cluster-state existing"}},
-		{"existing, alone, aloud", "--cluster-state existing --cluster-size 1", []string{"--join: is missing: --cluster-state existing"}},
-		{"existing without size", "--cluster-state existing --join 127.0.0.1:1", []string{"--cluster-size: is missing"}},
-		{"member", "--member sometimes", []string{`--member: "sometimes" is not one of auto, never`}},
-		{"agent alone", "--member never", []string{"--join: is missing: --member never"}},
-		{"agent alone, aloud", "--member never --cluster-size 1", []string{"--join: is missing: --member never"}},
-		{"agent of three without join", "--member never --cluster-size 3", []string{"--join: is missing: --member never"}},
-		{"spares below 0", "--spares=-1", []string{"--spares: -1 is not between 0 and 10"}},
-		{"too many spares", "--spares 11", []string{"--spares: 11 is not between 0 and 10"}},
+		{"existing, alone, aloud", "--cluster-state existing --bootstrap-expect 1", []string{"--join: is missing: --cluster-state existing"}},
+		{"existing without size", "--cluster-state existing --join 127.0.0.1:1", []string{"--bootstrap-expect: is missing"}},
+		{"member", "--role sometimes", []string{`--role: "sometimes" is not one of auto, proxy`}},
+		{"proxy alone", "--role proxy", []string{"--join: is missing: --role proxy"}},
+		{"proxy alone, aloud", "--role proxy --bootstrap-expect 1", []string{"--join: is missing: --role proxy"}},
+		{"proxy of three without join", "--role proxy --bootstrap-expect 3", []string{"--join: is missing: --role proxy"}},
+		{"non-voters below 0", "--non-voters=-1", []string{"--non-voters: -1 is not between 0 and 10"}},
+		{"too many non-voters", "--non-voters 11", []string{"--non-voters: 11 is not between 0 and 10"}},
 		{"ephemeral", "--ephemeral=maybe", []string{`--ephemeral: "maybe" is not true or false`}},
 		{"zone", "--zone eu/1a", []string{`--zone: "eu/1a" is not a valid name`}},
 		{"long zone", "--zone " + strings.Repeat("z", 129), []string{"--zone: "}},
@@ -57,7 +57,7 @@ func TestServe_BadClusterFlags_NamesFlag(t *testing.T) {
 // addresses.
 func TestServe_LocalJoin_AllowsLoopbackAdvertise(t *testing.T) {
 	for _, join := range []string{"127.0.0.1:5726", "dns:localhost:5626", "file:/nowhere/yet", "srv:_peer._tcp.local"} {
-		if got := mustServe(t, nil, "--cluster-size", "3", "--join", join); len(got.Join) != 1 || got.Join[0] != join {
+		if got := mustServe(t, nil, "--bootstrap-expect", "3", "--join", join); len(got.Join) != 1 || got.Join[0] != join {
 			t.Errorf("--join %s became %v", join, got.Join)
 		}
 	}

@@ -12,7 +12,7 @@ func argsWithFile(t *testing.T, args string) []string {
 }
 
 func TestServe_BadSecurityFlags_NamesFlag(t *testing.T) {
-	peers := "--cluster-size 1 --peer-addr 10.0.0.1:5626 "
+	peers := "--bootstrap-expect 1 --peer-addr 10.0.0.1:5626 "
 	for _, c := range []struct {
 		name string
 		args string
@@ -20,20 +20,20 @@ func TestServe_BadSecurityFlags_NamesFlag(t *testing.T) {
 	}{
 		{"API certificate without key", "--api-tls-cert FILE", []string{"--api-tls-key: is missing"}},
 		{"API key without certificate", "--api-tls-key FILE", []string{"--api-tls-cert: is missing"}},
-		{"API off loopback, nothing said", "--api-addr 10.0.0.1:5625", []string{"--api-addr: ", "add --api-tls-cert and --api-tls-key, or --api-without-tls; and --api-access-file, or --api-without-keys"}},
-		{"API off loopback with TLS alone", "--api-addr 10.0.0.1:5625 --api-tls-cert FILE --api-tls-key FILE", []string{"--api-addr: ", "add --api-access-file"}},
-		{"API off loopback with keys alone", "--api-addr 10.0.0.1:5625 --api-access-file FILE", []string{"--api-addr: ", "add --api-tls-cert and --api-tls-key"}},
-		{"API off loopback, only TLS given up", "--api-addr 10.0.0.1:5625 --api-without-tls", []string{"--api-addr: ", "add --api-access-file, or --api-without-keys"}},
+		{"API off loopback, nothing said", "--api-addr 10.0.0.1:5625", []string{"--api-addr: ", "add --api-tls-cert and --api-tls-key, or --api-insecure-no-tls; and --api-auth-file, or --api-insecure-no-auth"}},
+		{"API off loopback with TLS alone", "--api-addr 10.0.0.1:5625 --api-tls-cert FILE --api-tls-key FILE", []string{"--api-addr: ", "add --api-auth-file"}},
+		{"API off loopback with keys alone", "--api-addr 10.0.0.1:5625 --api-auth-file FILE", []string{"--api-addr: ", "add --api-tls-cert and --api-tls-key"}},
+		{"API off loopback, only TLS given up", "--api-addr 10.0.0.1:5625 --api-insecure-no-tls", []string{"--api-addr: ", "add --api-auth-file, or --api-insecure-no-auth"}},
 		{"API socket too long", "--api-socket /" + strings.Repeat("s", 103), []string{"--api-socket: ", "limited to 103 bytes"}},
 		{"directory of the API socket too long", "--api-socket /" + strings.Repeat("d", 94) + "/s", []string{"--api-socket: ", "its directory to 89"}},
 		{"API socket where the administrators' is", "--data-dir /d --api-socket /d/admin.sock", []string{"--api-socket: /d/admin.sock"}},
-		{"peers off loopback, nothing said", peers, []string{"--peer-addr: 10.0.0.1:5626 is not loopback", "--peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-without-tls"}},
-		{"API keys, and peers that need none", "--cluster-size 3 --join 127.0.0.1:1 --api-access-file FILE", []string{"--peer-addr: 127.0.0.1:5626 lets every user of this machine join", "--peer-secret-file"}},
+		{"peers off loopback, nothing said", peers, []string{"--peer-addr: 10.0.0.1:5626 is not loopback", "--peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-insecure"}},
+		{"API keys, and peers that need none", "--bootstrap-expect 3 --join 127.0.0.1:1 --api-auth-file FILE", []string{"--peer-addr: 127.0.0.1:5626 lets every user of this machine join", "--peer-secret-file"}},
 		{"secret and certificates", peers + "--peer-secret-file FILE --peer-tls-ca FILE", []string{"--peer-secret-file: cannot be combined with --peer-tls-ca"}},
 		{"certificate without CA", peers + "--peer-tls-cert FILE --peer-tls-key FILE", []string{"--peer-tls-ca: is missing"}},
 		{"CA and key without certificate", peers + "--peer-tls-ca FILE --peer-tls-key FILE", []string{"--peer-tls-cert: is missing: use --peer-tls-ca and --peer-tls-cert and --peer-tls-key together"}},
-		{"secret and none", peers + "--peer-secret-file FILE --peer-without-tls", []string{"--peer-without-tls: cannot be combined with a peer secret"}},
-		{"certificates and none", peers + "--peer-tls-ca FILE --peer-tls-cert FILE --peer-tls-key FILE --peer-without-tls", []string{"--peer-without-tls: cannot be combined with a peer secret or certificates"}},
+		{"secret and none", peers + "--peer-secret-file FILE --peer-insecure", []string{"--peer-insecure: cannot be combined with a peer secret"}},
+		{"certificates and none", peers + "--peer-tls-ca FILE --peer-tls-cert FILE --peer-tls-key FILE --peer-insecure", []string{"--peer-insecure: cannot be combined with a peer secret or certificates"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			mustRejectServe(t, nil, argsWithFile(t, c.args), c.want)
@@ -43,14 +43,14 @@ func TestServe_BadSecurityFlags_NamesFlag(t *testing.T) {
 
 func TestServe_SecuredOrOptedOut_IsAccepted(t *testing.T) {
 	for _, args := range []string{
-		"--api-addr 10.0.0.1:5625 --api-tls-cert FILE --api-tls-key FILE --api-access-file FILE",
-		"--api-addr 10.0.0.1:5625 --api-without-tls --api-access-file FILE",
-		"--cluster-size 1 --peer-addr 10.0.0.1:5626 --peer-secret-file FILE",
-		"--cluster-size 1 --peer-addr 10.0.0.1:5626 --peer-tls-ca FILE --peer-tls-cert FILE --peer-tls-key FILE",
-		"--cluster-size 1 --peer-addr 10.0.0.1:5626 --peer-without-tls",
+		"--api-addr 10.0.0.1:5625 --api-tls-cert FILE --api-tls-key FILE --api-auth-file FILE",
+		"--api-addr 10.0.0.1:5625 --api-insecure-no-tls --api-auth-file FILE",
+		"--bootstrap-expect 1 --peer-addr 10.0.0.1:5626 --peer-secret-file FILE",
+		"--bootstrap-expect 1 --peer-addr 10.0.0.1:5626 --peer-tls-ca FILE --peer-tls-cert FILE --peer-tls-key FILE",
+		"--bootstrap-expect 1 --peer-addr 10.0.0.1:5626 --peer-insecure",
 		"--peer-secret-file FILE",
-		"--cluster-size 3 --join 127.0.0.1:1 --api-access-file FILE --peer-secret-file FILE",
-		"--cluster-size 3 --join 127.0.0.1:1 --api-access-file FILE --peer-without-tls",
+		"--bootstrap-expect 3 --join 127.0.0.1:1 --api-auth-file FILE --peer-secret-file FILE",
+		"--bootstrap-expect 3 --join 127.0.0.1:1 --api-auth-file FILE --peer-insecure",
 	} {
 		mustServe(t, nil, argsWithFile(t, args)...)
 	}
@@ -58,11 +58,11 @@ func TestServe_SecuredOrOptedOut_IsAccepted(t *testing.T) {
 
 func TestServe_SingleNodeWithKeys_ClosesPeerPort(t *testing.T) {
 	for args, closed := range map[string]bool{
-		"--api-access-file FILE":                  true,
-		"--api-access-file FILE --cluster-size 1": true,
-		"": false,
-		"--api-access-file FILE --peer-without-tls":      false,
-		"--api-access-file FILE --peer-secret-file FILE": false,
+		"--api-auth-file FILE":                      true,
+		"--api-auth-file FILE --bootstrap-expect 1": true,
+		"":                                     false,
+		"--api-auth-file FILE --peer-insecure": false,
+		"--api-auth-file FILE --peer-secret-file FILE": false,
 	} {
 		if cfg := mustServe(t, nil, argsWithFile(t, args)...); cfg.PeersClosed != closed {
 			t.Errorf("serve %s: the peer port stays closed: %v", args, cfg.PeersClosed)

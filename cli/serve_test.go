@@ -23,7 +23,7 @@ func TestServe_NoFlags_IsSingleNodeOnLoopback(t *testing.T) {
 	want := config.Serve{
 		Node: "box", DataDir: "/h/.local/state/sidelock",
 		APIAddr: []string{"127.0.0.1:5625"}, PeerAddr: "127.0.0.1:5626",
-		ClusterSize: 1, ClusterState: "new", Voters: 3, Spares: 2, Member: "auto", RaftTiming: "lan", MaxLeases: 40_000,
+		BootstrapExpect: 1, ClusterState: "new", Voters: 3, NonVoters: 2, Role: "auto", RaftTiming: "lan", MaxLeases: 40_000,
 		MaxStateMiB: 32, DrainTimeout: 25 * time.Second,
 		PeerAdvertise: "127.0.0.1:5626",
 		LogLevel:      "info", LogFormat: "text",
@@ -33,9 +33,9 @@ func TestServe_NoFlags_IsSingleNodeOnLoopback(t *testing.T) {
 	}
 }
 
-// An explicit --cluster-size 1 means that a single node is intended.
+// An explicit --bootstrap-expect 1 means that a single node is intended.
 func TestServe_ClusterSizeOne_HasNoWarning(t *testing.T) {
-	if got := mustServe(t, nil, "--cluster-size", "1").Warnings; len(got) > 0 {
+	if got := mustServe(t, nil, "--bootstrap-expect", "1").Warnings; len(got) > 0 {
 		t.Errorf("%q", got)
 	}
 }
@@ -43,22 +43,22 @@ func TestServe_ClusterSizeOne_HasNoWarning(t *testing.T) {
 func TestServe_EveryFlag_ReachesConfiguration(t *testing.T) {
 	cert, key, keys := writeConfigFile(t, "c"), writeConfigFile(t, "k"), writeConfigFile(t, "ks")
 	got := mustServe(t, nil,
-		"--node", "web-0", "--data-dir", "/data/", "--api-addr", "0.0.0.0:80,[::1]:81", "--api-addr=localhost:0", "--api-without-tls", "--api-without-keys",
-		"--api-socket", "/run/./sidelock.sock", "--api-tls-cert", cert, "--api-tls-key", key, "--api-access-file", keys,
+		"--node", "web-0", "--data-dir", "/data/", "--api-addr", "0.0.0.0:80,[::1]:81", "--api-addr=localhost:0", "--api-insecure-no-tls", "--api-insecure-no-auth",
+		"--api-socket", "/run/./sidelock.sock", "--api-tls-cert", cert, "--api-tls-key", key, "--api-auth-file", keys,
 		"--allow-host", "locks.example", "--ops-addr", ":5627", "--peer-addr", "0.0.0.0:7000", "--peer-advertise", "web-0.web:7001",
-		"--cluster-name", "prod", "--cluster-size", "5", "--voters", "5", "--join", "web-0:7001", "--join", "web-1:7001,dns:web:7001", "--join", "web-1:7001",
-		"--join", "srv:_peer._tcp.web,file:peers", "--cluster-state", "existing", "--spares", "0", "--member", "never", "--ephemeral",
-		"--zone", "eu-1a", "--max-leases", "500", "--max-state-mib", "7", "--peer-without-tls", "--raft-timing", "wan", "--metrics-names", "nightly,scheduler", "--drain-timeout", "1m30s", "--log-level", "debug", "--log-format", "json")
+		"--cluster-name", "prod", "--bootstrap-expect", "5", "--voters", "5", "--join", "web-0:7001", "--join", "web-1:7001,dns:web:7001", "--join", "web-1:7001",
+		"--join", "srv:_peer._tcp.web,file:peers", "--cluster-state", "existing", "--non-voters", "0", "--role", "proxy", "--ephemeral",
+		"--zone", "eu-1a", "--max-leases", "500", "--max-state-mib", "7", "--peer-insecure", "--raft-timing", "wan", "--metrics-names", "nightly,scheduler", "--drain-timeout", "1m30s", "--log-level", "debug", "--log-format", "json")
 	want := config.Serve{
 		Node: "web-0", DataDir: "/data",
 		APIAddr:   []string{"0.0.0.0:80", "[::1]:81", "127.0.0.1:0"},
-		APISocket: "/run/sidelock.sock", APITLSCert: cert, APITLSKey: key, APIAccessFile: keys,
-		WithoutTLS: true, WithoutKeys: true, AllowHost: []string{"locks.example"}, OpsAddr: ":5627",
+		APISocket: "/run/sidelock.sock", APITLSCert: cert, APITLSKey: key, APIAuthFile: keys,
+		APIInsecureNoTLS: true, APIInsecureNoAuth: true, AllowHost: []string{"locks.example"}, OpsAddr: ":5627",
 		PeerAddr: "0.0.0.0:7000", PeerAdvertise: "web-0.web:7001",
 		Join:        []string{"web-0:7001", "web-1:7001", "dns:web:7001", "srv:_peer._tcp.web", "file:peers"},
-		ClusterName: "prod", ClusterSize: 5, ClusterState: "existing", Voters: 5, Spares: 0, Member: "never", Ephemeral: true, Zone: "eu-1a",
-		PeerWithoutTLS: true,
-		RaftTiming:     "wan", MaxLeases: 500, MaxStateMiB: 7, MetricsNames: []string{"nightly", "scheduler"},
+		ClusterName: "prod", BootstrapExpect: 5, ClusterState: "existing", Voters: 5, NonVoters: 0, Role: "proxy", Ephemeral: true, Zone: "eu-1a",
+		PeerInsecure: true,
+		RaftTiming:   "wan", MaxLeases: 500, MaxStateMiB: 7, MetricsNames: []string{"nightly", "scheduler"},
 		DrainTimeout: 90 * time.Second, DrainAlone: true, LogLevel: "debug", LogFormat: "json",
 	}
 	if !reflect.DeepEqual(got, want) {
@@ -78,20 +78,20 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"unknown short flag", nil, "-x", []string{"unknown shorthand flag: 'x' in -x"}},
 		{"stray argument", nil, "now", []string{"unexpected argument now"}},
 		{"value missing", nil, "--node", []string{"--node: the value is missing: write --node NAME"}},
-		{"value missing before another flag", nil, "--voters --api-without-tls", []string{`--voters: the value is missing: "--api-without-tls" begins with --`}},
+		{"value missing before another flag", nil, "--voters --api-insecure-no-tls", []string{`--voters: the value is missing: "--api-insecure-no-tls" begins with --`}},
 		{"empty value", nil, "--data-dir=", []string{"--data-dir: the value is empty"}},
 		{"bad node", nil, "--node=-x", []string{`--node: "-x"`}},
 		{"long node", nil, "--node " + strings.Repeat("n", 129), []string{"--node: "}},
 		{"API address without port", nil, "--api-addr 127.0.0.1", []string{"--api-addr: ", "host:port"}},
 		{"API address with a name", nil, "--api-addr web:80", []string{"--api-addr: ", "IP address"}},
 		{"API port too high", nil, "--api-addr 127.0.0.1:65536", []string{"--api-addr: ", "65535"}},
-		{"API on every interface", nil, "--api-addr :5625", []string{"--api-addr: ", "--api-without-tls", "--api-without-keys"}},
-		{"API off loopback", nil, "--api-addr 10.0.0.1:5625", []string{"--api-addr: ", "--api-without-tls", "--api-without-keys"}},
-		{"toggle false", nil, "--api-without-keys=false --api-addr 10.0.0.1:5625", []string{"--api-addr: ", "--api-without-keys"}},
+		{"API on every interface", nil, "--api-addr :5625", []string{"--api-addr: ", "--api-insecure-no-tls", "--api-insecure-no-auth"}},
+		{"API off loopback", nil, "--api-addr 10.0.0.1:5625", []string{"--api-addr: ", "--api-insecure-no-tls", "--api-insecure-no-auth"}},
+		{"toggle false", nil, "--api-insecure-no-auth=false --api-addr 10.0.0.1:5625", []string{"--api-addr: ", "--api-insecure-no-auth"}},
 		{"directory in quotes", []string{`SIDELOCK_DATA_DIR="/data/node"`}, "", []string{`--data-dir: SIDELOCK_DATA_DIR: "/data/node" begins with a quote`}},
-		{"no keys because of an empty variable", []string{"SIDELOCK_API_ACCESS_FILE="}, "", []string{"--api-access-file: SIDELOCK_API_ACCESS_FILE: the value is empty"}},
+		{"no keys because of an empty variable", []string{"SIDELOCK_API_AUTH_FILE="}, "", []string{"--api-auth-file: SIDELOCK_API_AUTH_FILE: the value is empty"}},
 		{"no peer secret because of an empty variable", []string{"SIDELOCK_PEER_SECRET_FILE="}, "", []string{"--peer-secret-file: SIDELOCK_PEER_SECRET_FILE: the value is empty"}},
-		{"bad toggle", nil, "--api-without-tls=perhaps", []string{`--api-without-tls: "perhaps" is not true or false`}},
+		{"bad toggle", nil, "--api-insecure-no-tls=perhaps", []string{`--api-insecure-no-tls: "perhaps" is not true or false`}},
 		{"empty item", nil, "--api-addr 127.0.0.1:1,,127.0.0.1:2", []string{"--api-addr: ", "has an empty item"}},
 		{"allowed host with port", nil, "--allow-host locks:80", []string{"--allow-host: "}},
 		{"allowed host with dot at the end", nil, "--allow-host locks.", []string{"--allow-host: "}},
@@ -99,19 +99,19 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"ops address", nil, "--ops-addr 5627", []string{"--ops-addr: "}},
 		{"ops in the way of API", nil, "--ops-addr :5625", []string{"--ops-addr: ", "--api-addr"}},
 		{"peer in the way of API", nil, "--peer-addr 127.0.0.1:5625", []string{"--peer-addr: ", "--api-addr"}},
-		{"peer off loopback", nil, "--peer-addr 0.0.0.0:5626 --cluster-size 1", []string{"--peer-addr: ", "--peer-without-tls"}},
+		{"peer off loopback", nil, "--peer-addr 0.0.0.0:5626 --bootstrap-expect 1", []string{"--peer-addr: ", "--peer-insecure"}},
 		{"advertise a wildcard", nil, "--peer-advertise 0.0.0.0:5626", []string{"--peer-advertise: "}},
 		{"advertise port 0", nil, "--peer-advertise web:0", []string{"--peer-advertise: "}},
 		{"advertise rubbish", nil, "--peer-advertise we!rd", []string{"--peer-advertise: "}},
-		{"advertise loopback to others", nil, "--cluster-size 3 --join 10.0.0.2:5626", []string{"--peer-advertise: is 127.0.0.1:5626, which 10.0.0.2:5626 cannot dial"}},
-		{"cluster size 0", nil, "--cluster-size 0", []string{"--cluster-size: 0 is not between"}},
-		{"cluster size in words", nil, "--cluster-size three", []string{`--cluster-size: "three" is not a whole number`}},
-		{"cluster size without join", nil, "--cluster-size 3", []string{"--join: is missing"}},
-		{"join without size", nil, "--join 127.0.0.1:1", []string{"--cluster-size: is missing"}},
-		{"join without port", nil, "--cluster-size 3 --join web", []string{"--join: ", "host:port"}},
-		{"join port 0", nil, "--cluster-size 3 --join 127.0.0.1:0", []string{"--join: ", "port 0"}},
-		{"join a wildcard", nil, "--cluster-size 3 --join 0.0.0.0:5626", []string{"--join: 0.0.0.0"}},
-		{"join without a host", nil, "--cluster-size 3 --join :5626", []string{"--join: "}},
+		{"advertise loopback to others", nil, "--bootstrap-expect 3 --join 10.0.0.2:5626", []string{"--peer-advertise: is 127.0.0.1:5626, which 10.0.0.2:5626 cannot dial"}},
+		{"cluster size 0", nil, "--bootstrap-expect 0", []string{"--bootstrap-expect: 0 is not between"}},
+		{"cluster size in words", nil, "--bootstrap-expect three", []string{`--bootstrap-expect: "three" is not a whole number`}},
+		{"cluster size without join", nil, "--bootstrap-expect 3", []string{"--join: is missing"}},
+		{"join without size", nil, "--join 127.0.0.1:1", []string{"--bootstrap-expect: is missing"}},
+		{"join without port", nil, "--bootstrap-expect 3 --join web", []string{"--join: ", "host:port"}},
+		{"join port 0", nil, "--bootstrap-expect 3 --join 127.0.0.1:0", []string{"--join: ", "port 0"}},
+		{"join a wildcard", nil, "--bootstrap-expect 3 --join 0.0.0.0:5626", []string{"--join: 0.0.0.0"}},
+		{"join without a host", nil, "--bootstrap-expect 3 --join :5626", []string{"--join: "}},
 		{"no voters", nil, "--voters 0", []string{"--voters: 0 is not between 1 and 7"}},
 		{"even voters", nil, "--voters 4", []string{"--voters: 4 voters tolerate no more failures than 3"}},
 		{"timing", nil, "--raft-timing quick", []string{`--raft-timing: "quick" is not one of fast, lan, wan`}},
@@ -126,9 +126,9 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"config without value", nil, "--config", []string{"--config: the value is missing: write --config FILE"}},
 		{"audit log in no directory", nil, "--audit-log /nowhere/audit.log", []string{"--audit-log: ", "/nowhere", "create the directory"}},
 		{"no home", []string{"HOME="}, "", []string{"--data-dir: "}},
-		{"alone on Kubernetes", kubernetes, "", []string{"--cluster-size: ", "KUBERNETES_SERVICE_HOST"}},
-		{"alone on Nomad", []string{"NOMAD_ALLOC_ID=1"}, "", []string{"--cluster-size: ", "NOMAD_ALLOC_ID"}},
-		{"alone off loopback", nil, "--peer-addr 10.0.0.1:5626 --peer-without-tls", []string{"--cluster-size: ", "not loopback"}},
+		{"alone on Kubernetes", kubernetes, "", []string{"--bootstrap-expect: ", "KUBERNETES_SERVICE_HOST"}},
+		{"alone on Nomad", []string{"NOMAD_ALLOC_ID=1"}, "", []string{"--bootstrap-expect: ", "NOMAD_ALLOC_ID"}},
+		{"alone off loopback", nil, "--peer-addr 10.0.0.1:5626 --peer-insecure", []string{"--bootstrap-expect: ", "not loopback"}},
 		{"bad variable", []string{"SIDELOCK_VOTERS=many"}, "", []string{`--voters: SIDELOCK_VOTERS: "many" is not a whole number`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -153,21 +153,21 @@ func TestServe_SeveralMistakes_AreReportedTogether(t *testing.T) {
 	}
 	mustContain(t, out.stderr, "sidelock serve: --voters: "+file+":1: 4 voters",
 		"sidelock serve: --drain-timeout: SIDELOCK_DRAIN_TIMEOUT: ",
-		"sidelock serve: --api-addr: ", "sidelock serve: --peer-addr: ", "sidelock serve: --join: ", "sidelock serve: --cluster-size: is missing",
+		"sidelock serve: --api-addr: ", "sidelock serve: --peer-addr: ", "sidelock serve: --join: ", "sidelock serve: --bootstrap-expect: is missing",
 		"warning: environment variable SIDELOCK_VOTER is not known and was ignored")
 }
 
 func TestServe_ExplicitSingleNode_IsAllowed(t *testing.T) {
 	for _, env := range [][]string{{"KUBERNETES_SERVICE_HOST=10.96.0.1"}, {"NOMAD_ALLOC_ID=1"}, nil} {
-		got := mustServe(t, env, "--cluster-size", "1", "--peer-addr", "10.0.0.1:5626", "--peer-without-tls")
-		if got.ClusterSize != 1 || len(got.Join) != 0 {
+		got := mustServe(t, env, "--bootstrap-expect", "1", "--peer-addr", "10.0.0.1:5626", "--peer-insecure")
+		if got.BootstrapExpect != 1 || len(got.Join) != 0 {
 			t.Errorf("%v: %+v", env, got)
 		}
 	}
 }
 
 func TestServe_WildcardPeerAddr_AdvertisesOutgoingInterface(t *testing.T) {
-	base := []string{"--cluster-size", "1", "--peer-without-tls"}
+	base := []string{"--bootstrap-expect", "1", "--peer-insecure"}
 	for _, c := range [][2]string{
 		{"0.0.0.0:5626", "10.1.2.3:5626"}, {":0", "10.1.2.3:0"}, {"[::]:9", "10.1.2.3:9"}, {"10.0.0.7:9", "10.0.0.7:9"},
 		{"[fd00::7]:9", "[fd00::7]:9"}, {"localhost:9", "127.0.0.1:9"},
@@ -304,6 +304,6 @@ func TestDataDir_Default_FollowsXDG(t *testing.T) {
 }
 
 func TestServe_TwoNodeCluster_Warns(t *testing.T) {
-	got := mustServe(t, nil, "--cluster-size", "2", "--join", "127.0.0.1:1,127.0.0.1:2")
+	got := mustServe(t, nil, "--bootstrap-expect", "2", "--join", "127.0.0.1:1,127.0.0.1:2")
 	mustContain(t, strings.Join(got.Warnings, "\n"), "a two-node cluster tolerates no failures")
 }

@@ -21,8 +21,8 @@ import (
 // `serve` does not start if there is an error; `doctor` reports it.
 func (s *serveCommand) check(c *invocation) error {
 	s.Warnings = c.warnings
-	if !c.isSet("cluster-size") {
-		s.ClusterSize = 1
+	if !c.isSet("bootstrap-expect") {
+		s.BootstrapExpect = 1
 	}
 	s.DrainAlone = c.isSet("drain-timeout")
 	peer, listeners := s.checkListeners(c)
@@ -71,8 +71,8 @@ func (s *serveCommand) checkNumbers(c *invocation) error {
 	}
 	return errors.Join(
 		voters,
-		checkRange(c, "cluster-size", s.ClusterSize, 1, maxClusterSize),
-		checkRange(c, "spares", s.Spares, 0, maxNonVoters),
+		checkRange(c, "bootstrap-expect", s.BootstrapExpect, 1, maxClusterSize),
+		checkRange(c, "non-voters", s.NonVoters, 0, maxNonVoters),
 		checkRange(c, "max-leases", s.MaxLeases, lease.MinLeaseLimit, lease.MaxLeaseLimit),
 		checkRange(c, "max-state-mib", s.MaxStateMiB, 1, lease.MaxStateMiB),
 		checkRange(c, "drain-timeout", s.DrainTimeout, 0, maxDrainTimeout),
@@ -115,8 +115,8 @@ func (c *invocation) checkAllOrNone(flags ...string) error {
 func (s *serveCommand) checkPeerAuth(c *invocation) error {
 	certificates := s.PeerTLSCA != "" || s.PeerTLSCert != "" || s.PeerTLSKey != ""
 	switch {
-	case s.PeerWithoutTLS && s.peersUseTLS():
-		return c.flagError("peer-without-tls", "cannot be combined with a peer secret or certificates, which enable TLS")
+	case s.PeerInsecure && s.peersUseTLS():
+		return c.flagError("peer-insecure", "cannot be combined with a peer secret or certificates, which enable TLS")
 	case certificates && s.PeerSecretFile != "":
 		return c.flagError("peer-secret-file",
 			"cannot be combined with --peer-tls-ca, --peer-tls-cert or --peer-tls-key: use either a secret or certificates")
@@ -132,16 +132,16 @@ func (s *serveCommand) peersUseTLS() bool {
 // checkLocalPeerAccess prevents other users of this machine from joining a cluster that is protected by API keys,
 // since a member can read every lock without a key.
 func (s *serveCommand) checkLocalPeerAccess(c *invocation, peer netip.AddrPort) error {
-	if s.APIAccessFile == "" || !peer.Addr().IsLoopback() || s.PeerWithoutTLS || s.peersUseTLS() {
+	if s.APIAuthFile == "" || !peer.Addr().IsLoopback() || s.PeerInsecure || s.peersUseTLS() {
 		return nil
 	}
-	if s.ClusterSize == 1 && len(s.Join) == 0 {
+	if s.BootstrapExpect == 1 && len(s.Join) == 0 {
 		s.PeersClosed = true
 		return nil
 	}
 	return c.flagError("peer-addr",
 		"%s lets every user of this machine join the cluster without an API key: add --peer-secret-file, or "+
-			"--peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-without-tls to accept the risk", peer)
+			"--peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-insecure to accept the risk", peer)
 }
 
 func (s *serveCommand) checkJoin(c *invocation) error {
@@ -165,8 +165,8 @@ func (s *serveCommand) checkJoin(c *invocation) error {
 // checkBootstrap checks the flags that control how the cluster is bootstrapped. It guards against split brain: if the
 // flags are omitted, three nodes must not become three single-node clusters that all grant the same lock.
 func (s *serveCommand) checkBootstrap(c *invocation, peer netip.AddrPort) error {
-	joins, sized := c.isSet("join"), c.isSet("cluster-size")
-	if joins && s.ClusterSize == 2 {
+	joins, sized := c.isSet("join"), c.isSet("bootstrap-expect")
+	if joins && s.BootstrapExpect == 2 {
 		s.Warnings = append(s.Warnings,
 			"a two-node cluster tolerates no failures and is less available than a single node; use three nodes")
 	}
@@ -178,22 +178,22 @@ func (s *serveCommand) checkBootstrap(c *invocation, peer netip.AddrPort) error 
 	if !joins && !sized {
 		s.Warnings = append(s.Warnings,
 			"running standalone; locks are not shared with other nodes: jobs on several machines need a cluster, see "+
-				"`sidelock serve --help`; if this is intended, pass --cluster-size 1")
+				"`sidelock serve --help`; if this is intended, pass --bootstrap-expect 1")
 	}
 	switch {
 	case joins && !sized:
-		return c.flagError("cluster-size", "is missing: --join needs the number of nodes required to bootstrap the cluster")
+		return c.flagError("bootstrap-expect", "is missing: --join needs the number of nodes required to bootstrap the cluster")
 	case s.IsProxy() && !joins:
-		return c.flagError("join", "is missing: --member never needs the addresses of a cluster to connect to")
+		return c.flagError("join", "is missing: --role proxy needs the addresses of a cluster to connect to")
 	case s.JoinOnly() && !joins:
 		return c.flagError("join", "is missing: --cluster-state existing needs the addresses of the existing cluster")
-	case s.ClusterSize > 1 && !joins:
-		return c.flagError("join", "is missing: --cluster-size %d needs the addresses of the other nodes", s.ClusterSize)
+	case s.BootstrapExpect > 1 && !joins:
+		return c.flagError("join", "is missing: --bootstrap-expect %d needs the addresses of the other nodes", s.BootstrapExpect)
 	case !sized:
 		if reason := reasonToExpectCluster(c.env, peer); reason != "" {
-			return c.flagError("cluster-size",
-				"is missing, and %s, so a standalone node is probably a mistake: pass --cluster-size 1 for a "+
-					"single-node cluster, or --cluster-size and --join", reason)
+			return c.flagError("bootstrap-expect",
+				"is missing, and %s, so a standalone node is probably a mistake: pass --bootstrap-expect 1 for a "+
+					"single-node cluster, or --bootstrap-expect and --join", reason)
 		}
 	}
 	return nil
@@ -279,19 +279,19 @@ func (s *serveCommand) describeExposure(flag string) string {
 	case "api-addr":
 		var add []string
 		// checkAPIFiles reports a certificate without a key, and vice versa.
-		if s.APITLSCert == "" && s.APITLSKey == "" && !s.WithoutTLS {
-			add = append(add, "--api-tls-cert and --api-tls-key, or --api-without-tls")
+		if s.APITLSCert == "" && s.APITLSKey == "" && !s.APIInsecureNoTLS {
+			add = append(add, "--api-tls-cert and --api-tls-key, or --api-insecure-no-tls")
 		}
-		if s.APIAccessFile == "" && !s.WithoutKeys {
-			add = append(add, "--api-access-file, or --api-without-keys")
+		if s.APIAuthFile == "" && !s.APIInsecureNoAuth {
+			add = append(add, "--api-auth-file, or --api-insecure-no-auth")
 		}
 		if len(add) > 0 {
 			return "could acquire and release any lock: add " + strings.Join(add, "; and ")
 		}
 	case "peer-addr":
-		if !s.PeerWithoutTLS && !s.peersUseTLS() {
+		if !s.PeerInsecure && !s.peersUseTLS() {
 			return "would be trusted: add --peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; " +
-				"or --peer-without-tls to accept the risk"
+				"or --peer-insecure to accept the risk"
 		}
 	}
 	return ""

@@ -69,7 +69,7 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 	switch {
 	case e.Index == 0 && e.Round == nil:
 		state += ": this name was never used, or is no longer remembered"
-	case len(e.Holders) > 0 && !slices.ContainsFunc(e.Holders, func(h api.Holder) bool { return h.Ended == "" }):
+	case len(e.Holders) > 0 && !slices.ContainsFunc(e.Holders, func(h api.Holder) bool { return h.EndReason == "" }):
 		state = "not held, but not yet available"
 	case e.value != "":
 		state += ", value " + e.value
@@ -107,8 +107,8 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now time.Time) {
 	rows, owners := [][]string{{"HOLDER", "TOKEN", "SINCE", "FOR", "TIME LEFT", "RENEWED", "VIA"}}, tally{}
 	for _, h := range holders {
-		from, renewed := orZero(h.Provenance), ""
-		if h.Ended == "" {
+		from, renewed := orZero(h.GrantInfo), ""
+		if h.EndReason == "" {
 			renewed = formatAgo(from.LastRenewedAgo.Duration())
 		}
 		via := from.ViaNode
@@ -128,18 +128,18 @@ func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now
 func (c *invocation) roundRow(r *api.Round, now time.Time) []string {
 	result, next := r.State, ""
 	if r.State == "failed" {
-		result += fmt.Sprintf(" (exit code %d)", orZero(r.Exit))
+		result += fmt.Sprintf(" (exit code %d)", orZero(r.ExitCode))
 	}
-	if r.Run > 1 {
-		result += fmt.Sprintf(", run %d", r.Run)
+	if r.Attempt > 1 {
+		result += fmt.Sprintf(", run %d", r.Attempt)
 	}
-	if r.NextAt != nil {
-		next = c.formatTime(*r.NextAt, now)
-		if late := now.Sub(*r.NextAt); late > 0 {
+	if r.NextRunAt != nil {
+		next = c.formatTime(*r.NextRunAt, now)
+		if late := now.Sub(*r.NextRunAt); late > 0 {
 			next += fmt.Sprintf(": overdue by %s", formatDuration(late))
 		}
 	}
-	return []string{r.Name, result, r.Owner, c.formatTime(r.BeganAt, now), formatDuration(r.Took.Duration()), next}
+	return []string{r.Name, result, r.Owner, c.formatTime(r.StartedAt, now), formatDuration(r.Duration.Duration()), next}
 }
 
 // formatMetadata formats the metadata that is shown after an owner.
@@ -156,7 +156,7 @@ func formatMetadata(metadata map[string]string) string {
 
 // annotateLosses adds to events the reasons why this sidecar failed to renew grants in time, which the cluster does
 // not know. If the cluster has not yet recorded the end of such a grant, a "lost" event is appended.
-func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, events []api.Past) []api.Past {
+func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, events []api.HistoryEvent) []api.HistoryEvent {
 	var clients api.ClientList
 	body, _ := cl.GetJSON(ctx, "/v1/clients", url.Values{"prefix": {e.Name}, "page_size": {"1"}})
 	_ = json.Unmarshal(body, &clients) // best effort: on failure, no loss is annotated
@@ -165,22 +165,22 @@ func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, event
 			continue
 		}
 		reason := "its sidecar could not renew it in time"
-		if l.NotRenewed != nil {
-			reason += fmt.Sprintf(" (%s)", *l.NotRenewed)
+		if l.RenewError != nil {
+			reason += fmt.Sprintf(" (%s)", *l.RenewError)
 		}
-		end := slices.IndexFunc(events, func(e api.Past) bool { return e.Token == l.Token && endMarks[e.Event] != "" })
+		end := slices.IndexFunc(events, func(e api.HistoryEvent) bool { return e.Token == l.Token && endMarks[e.Event] != "" })
 		if end < 0 {
 			end = len(events)
-			events = append(events, api.Past{Event: "lost", Owner: l.Owner, Token: l.Token, Ago: l.LostAgo,
+			events = append(events, api.HistoryEvent{Event: "lost", Owner: l.Owner, Token: l.Token, Ago: l.LostAgo,
 				At: time.Now().Add(-l.LostAgo.Duration())})
 		}
-		events[end].Why = cmp.Or(events[end].Why, orZero(l.Why), reason)
+		events[end].Message = cmp.Or(events[end].Message, orZero(l.Message), reason)
 	}
 	return events
 }
 
 // showHistory prints the history of a lock or an election, oldest event first.
-func (c *invocation) showHistory(events []api.Past, now time.Time) {
+func (c *invocation) showHistory(events []api.HistoryEvent, now time.Time) {
 	c.out.line("")
 	if len(events) == 0 {
 		c.out.line("no history is available")
@@ -200,23 +200,23 @@ func (c *invocation) showHistory(events []api.Past, now time.Time) {
 }
 
 // mergeHistory merges the most recent events with the notable ones, which the cluster retains for longer.
-func mergeHistory(h *api.History) []api.Past {
+func mergeHistory(h *api.History) []api.HistoryEvent {
 	merged := slices.Clone(h.Events)
-	for _, e := range h.Notable {
-		same := func(other api.Past) bool {
+	for _, e := range h.AbnormalEvents {
+		same := func(other api.HistoryEvent) bool {
 			return other.Event == e.Event && other.Token == e.Token && other.Owner == e.Owner && other.At.Equal(e.At)
 		}
 		if !slices.ContainsFunc(h.Events, same) {
 			merged = append(merged, e)
 		}
 	}
-	slices.SortStableFunc(merged, func(a, b api.Past) int { return cmp.Compare(b.Ago, a.Ago) })
+	slices.SortStableFunc(merged, func(a, b api.HistoryEvent) int { return cmp.Compare(b.Ago, a.Ago) })
 	return merged
 }
 
 // eventDetail describes an event beyond its type, owner and token. granted is the start of the grant that the event
 // terminates, or zero if that is no longer in the history.
-func eventDetail(e api.Past, granted time.Time) string {
+func eventDetail(e api.HistoryEvent, granted time.Time) string {
 	var parts []string
 	switch e.Event {
 	case "granted":
@@ -224,7 +224,7 @@ func eventDetail(e api.Past, granted time.Time) string {
 			return "waited " + formatDuration(waited.Duration())
 		}
 		return ""
-	case "queued", "freed":
+	case "queued", "available":
 		return ""
 	}
 	held := orZero(e.HeldFor).Duration()
@@ -237,8 +237,8 @@ func eventDetail(e api.Past, granted time.Time) string {
 	if renewed := orZero(e.LastRenewedAgo); renewed > 0 {
 		parts = append(parts, "last renewed "+formatDuration(renewed.Duration())+" before")
 	}
-	if e.Why != "" {
-		parts = append(parts, "because: "+e.Why)
+	if e.Message != "" {
+		parts = append(parts, "because: "+e.Message)
 	}
 	return strings.Join(parts, ", ")
 }
@@ -252,13 +252,13 @@ type timelineRow struct {
 
 // endMarks maps the event that terminated a grant to the last character of its timeline row.
 var endMarks = map[string]string{
-	"": ">", "released": "|", "expired": "x", "forced": "!", "disconnected": "?",
+	"": ">", "released": "|", "expired": "x", "force_released": "!", "disconnected": "?",
 }
 
 const timelineLegend = ". waited  = held, then: | released  x expired  ! forced  ? lost  > still held"
 
 // timelineRows returns the grants in a history, oldest first.
-func timelineRows(events []api.Past) (lines []timelineRow) {
+func timelineRows(events []api.HistoryEvent) (lines []timelineRow) {
 	grants := map[uint64]timelineRow{}
 	for _, e := range events {
 		g, known := grants[e.Token]
@@ -280,7 +280,7 @@ func timelineRows(events []api.Past) (lines []timelineRow) {
 }
 
 // showTimeline draws the grants in a history one per row, as the web UI does.
-func showTimeline(p *printer, events []api.Past) {
+func showTimeline(p *printer, events []api.HistoryEvent) {
 	lines := timelineRows(events)
 	if len(lines) == 0 {
 		return

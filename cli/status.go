@@ -44,20 +44,20 @@ func (s *statusCommand) Run(ctx context.Context, c *invocation) error {
 	switch {
 	case cluster.Health.State == stateHealthy:
 		return nil
-	case cluster.Health.Grants:
-		return exitWith(ExitAtRisk)
+	case cluster.Health.Available:
+		return exitWith(ExitDegraded)
 	}
 	return exitWith(ExitFailed)
 }
 
 // Cluster health states, as reported in api.Health.
 const (
-	stateHealthy     = "healthy" // no action is needed
-	stateUnavailable = "stopped" // the sidecar cannot serve lock requests
+	stateHealthy     = "healthy"     // no action is needed
+	stateUnavailable = "unavailable" // the sidecar cannot serve lock requests
 )
 
 func printStatus(p *printer, g *api.Cluster) {
-	p.line("%s", sanitize(g.Health.Says))
+	p.line("%s", sanitize(g.Health.Message))
 	for _, cause := range g.Health.Causes {
 		p.line("  %s", sanitize(cause))
 	}

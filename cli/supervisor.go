@@ -30,8 +30,8 @@ type grant interface {
 
 // Reasons of a [client.LostError].
 const (
-	reasonDeadline = "deadline"
-	reasonForced   = "forced"
+	reasonDeadline      = "deadline"
+	reasonForceReleased = "force_released"
 )
 
 var (

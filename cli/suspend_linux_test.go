@@ -36,7 +36,7 @@ func (h *fakeStream) awaitClosed(t *testing.T) {
 
 func TestRun_WaiterSuspended_LeavesQueue(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := queueOnTerminal(t, append([]string{"run", "--lock", "nightly"}, shellArgs("exit 6")...)...)
+	s, p, keyboard, h := queueOnTerminal(t, append([]string{"run", "nightly"}, shellArgs("exit 6")...)...)
 	typeKeys(t, keyboard, ctrlZ)
 	h.awaitClosed(t)
 	awaitState(t, p.programPID(), 'T')
@@ -88,7 +88,7 @@ func suspendPastDeadline(t *testing.T, event string) (*fakeSidecar, *testProcess
 
 func TestSuspendedJob_LockRenewed_Resumes(t *testing.T) {
 	t.Parallel()
-	s, p, h := suspendPastDeadline(t, `{"event":"alive","valid_for_ms":20000}`)
+	s, p, h := suspendPastDeadline(t, `{"event":"keepalive","valid_for_ms":20000}`)
 	expectRelease(t, s, h, p)
 	p.wantExit(8)
 }
@@ -96,14 +96,14 @@ func TestSuspendedJob_LockRenewed_Resumes(t *testing.T) {
 func TestSuspendedJob_LockLost_PrintsReason(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct{ said, why string }{
-		"forced":       {`{"event":"lost","reason":"forced","why":"stuck since noon"}`, "is lost: forced: stuck since noon"},
-		"not a word":   {"", "it was not renewed while this job was suspended for ([3-9]|[1-9][0-9])(\\.[1-9])?s"},
-		"disconnected": {`{"event":"lost","reason":"disconnected"}`, "is lost: disconnected"},
+		"force_released": {`{"event":"lost","reason":"force_released","message":"stuck since noon"}`, "is lost: force_released: stuck since noon"},
+		"not a word":     {"", "it was not renewed while this job was suspended for ([3-9]|[1-9][0-9])(\\.[1-9])?s"},
+		"disconnected":   {`{"event":"lost","reason":"disconnected"}`, "is lost: disconnected"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, p, _ := suspendPastDeadline(t, tc.said)
-			if tc.said == "" || strings.Contains(tc.said, "forced") {
+			if tc.said == "" || strings.Contains(tc.said, "force_released") {
 				close(s.nextRelease(t).proceed)
 			}
 			p.wantExit(ExitLost)

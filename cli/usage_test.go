@@ -9,7 +9,7 @@ import (
 )
 
 func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
-	lock := func(args ...string) []string { return append([]string{"run", "--lock", "a"}, args...) }
+	lock := func(args ...string) []string { return append([]string{"run", "a"}, args...) }
 	for _, c := range []struct {
 		name string
 		env  []string
@@ -19,7 +19,8 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"no command to run", nil, lock(), "the command to run is missing: put it after --"},
 		{"nothing behind --", nil, lock("--"), "the command to run is missing"},
 		{"empty command", nil, lock("--", ""), "the command to run is missing"},
-		{"-- forgotten", nil, lock("./job", "--fast"), "unknown flag: --fast; usage: sidelock run --lock NAME [flags] -- CMD…"},
+		{"-- forgotten", nil, lock("./job", "--fast"), "unknown flag: --fast; usage: sidelock run NAME… [flags] -- CMD…"},
+		{"-- forgotten after a lock", nil, lock("./job"), "the command to run is missing: put it after --"},
 		{"-- forgotten after a name", nil, []string{"elect", "a", "./job"}, "unexpected argument ./job; usage: sidelock elect NAME [flags] [-- CMD…]"},
 		{"value missing before --", nil, lock("--owner", "--", "true"), `--owner: the value is missing: "--" begins with --`},
 		{"value missing before a flag", nil, lock("--owner", "--shared", "--", "true"), `--owner: the value is missing: "--shared" begins with --`},
@@ -28,23 +29,23 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"empty value", nil, lock("--owner", "", "--", "true"), "--owner: the value is empty"},
 		{"one dash", nil, lock("-limit=3", "--", "true"), "unknown shorthand flag: 'l' in -limit=3: flags begin with --"},
 		{"help with one dash", nil, []string{"-help"}, "flags begin with --"},
-		{"unknown flag", nil, []string{"run", "--lok", "a", "--", "true"}, "unknown flag: --lok; usage: sidelock run --lock NAME"},
+		{"unknown flag", nil, []string{"run", "--lok", "a", "--", "true"}, "unknown flag: --lok; usage: sidelock run NAME"},
 		{"strange flag", nil, []string{"locks", "--bogus"}, "unknown flag: --bogus; usage: sidelock locks [flags]; see --help"},
 		{"unknown command", nil, []string{"bogus"}, "unknown command bogus; see `sidelock --help`"},
 		{"misspelt command", nil, []string{"statuss"}, `unknown command statuss, did you mean "status"?`},
 		{"command to stop", nil, []string{"leave"}, "unknown command leave: to stop a sidecar, send it SIGTERM"},
-		{"no lock", nil, []string{"run", "--", "true"}, `required flag(s) "lock" not set`},
-		{"bad lock", nil, []string{"run", "--lock", "a/b", "--", "true"}, `--lock: "a/b" is not a valid name`},
-		{"under another lock", []string{"SIDELOCK_LOCK=a", "FENCING_TOKEN=1"}, []string{"run", "--", "true"}, `required flag(s) "lock" not set`},
-		{"round of several locks", nil, lock("--lock", "other", "--round", "1", "--", "true"), "--round: cannot be used with multiple locks"},
-		{"several shared locks", nil, lock("--lock", "other", "--shared", "--", "true"), "--shared: cannot be used with multiple locks"},
-		{"once-per of several locks", nil, lock("--lock", "other", "--once-per", "@daily", "--", "true"), "--once-per: cannot be used with multiple locks"},
+		{"no lock", nil, []string{"run", "--", "true"}, "NAME is missing; usage: sidelock run NAME… [flags] -- CMD…"},
+		{"bad lock", nil, []string{"run", "a/b", "--", "true"}, `"a/b" is not a valid name`},
+		{"under another lock", []string{"SIDELOCK_LOCK=a", "FENCING_TOKEN=1"}, []string{"run", "--", "true"}, "NAME is missing; usage: sidelock run NAME… [flags] -- CMD…"},
+		{"round of several locks", nil, lock("other", "--round", "1", "--", "true"), "--round: cannot be used with multiple locks"},
+		{"several shared locks", nil, lock("other", "--shared", "--", "true"), "--shared: cannot be used with multiple locks"},
+		{"once-per of several locks", nil, lock("other", "--once-per", "@daily", "--", "true"), "--once-per: cannot be used with multiple locks"},
 		{"two ways to wait", nil, lock("--wait", "1s", "--no-wait", "--", "true"), "--no-wait: contradicts --wait"},
 		{"once per a length of time", nil, lock("--once-per", "24h", "--", "true"), "--once-per: 24h is a duration, not a cron schedule, so it cannot identify a round: use the same schedule as the crontab entry, such as --once-per '0 3 * * *', or @daily"},
 		{"once per wrong fields", nil, lock("--once-per", "0 25 * * *", "--", "true"), `"25" is not a value from 0 to 23 (cron field 2): use the same schedule`},
 		{"two names for a round", nil, lock("--once-per", "@daily", "--round", "x", "--", "true"), "--round: contradicts --once-per"},
-		{"attempts without a round", nil, lock("--attempts", "2", "--", "true"), "--attempts: requires --once-per or --round"},
-		{"no attempts", nil, lock("--round", "x", "--attempts", "0", "--", "true"), "--attempts: 0 is not between 1 and 100"},
+		{"attempts without a round", nil, lock("--max-attempts", "2", "--", "true"), "--max-attempts: requires --once-per or --round"},
+		{"no attempts", nil, lock("--round", "x", "--max-attempts", "0", "--", "true"), "--max-attempts: 0 is not between 1 and 100"},
 		{"once among several", nil, lock("--once-per", "@daily", "--limit", "2", "--", "true"), "--once-per: contradicts --limit"},
 		{"two limits", nil, lock("--shared", "--limit", "2", "--", "true"), "--limit: contradicts --shared"},
 		{"no limit", nil, lock("--limit", "0", "--", "true"), "--limit: 0 is not between"},
@@ -60,14 +61,14 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"no name to show", nil, []string{"show"}, "NAME is missing; usage: sidelock "},
 		{"two names to show", nil, []string{"show", "a", "b"}, "unexpected argument b"},
 		{"a lock to list", nil, []string{"locks", "a"}, "unexpected argument a; usage: sidelock locks [flags]"},
-		{"lock without its flag", nil, []string{"run", "a", "--", "true"}, "unexpected argument a; usage: sidelock run --lock NAME"},
+		{"bad second lock", nil, []string{"run", "a", ".b", "--", "true"}, `".b" is not a valid name`},
 		{"bad name", nil, []string{"show", ".a"}, `".a" is not a valid name`},
 		{"a command where none is run", nil, []string{"locks", "--", "true"}, "unexpected argument true"},
 		{"bad format", nil, []string{"locks", "--output", "xml"}, `--output: "xml" is not one of text, json`},
 		{"bad kind", nil, []string{"watch", "--kind", "lease"}, `--kind: "lease" is not one of lock, election`},
 		{"no force", nil, []string{"release", "a"}, `required flag(s) "force" not set`},
 		{"a name and a selection", nil, []string{"release", "--force", "a", "--prefix", "b"}, "either NAME, with its --token, or --prefix"},
-		{"bad token", nil, []string{"release", "--force", "a", "--token", "x", "--reason", "y"}, `--token: "x" is not a whole number`},
+		{"bad token", nil, []string{"release", "--force", "a", "--token", "x", "--message", "y"}, `--token: "x" is not a whole number`},
 		{"no home", []string{"HOME="}, []string{"recover"}, "--data-dir: "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -106,7 +107,7 @@ func TestEnv_VariablesSetByRun_CauseNoWarning(t *testing.T) {
 
 func TestHelp_UsageLine_ShowsArguments(t *testing.T) {
 	for command, usage := range map[string]string{
-		"run": "Usage: sidelock run --lock NAME [flags] -- CMD…\n", "elect": "Usage: sidelock elect NAME [flags] [-- CMD…]\n",
+		"run": "Usage: sidelock run NAME… [flags] -- CMD…\n", "elect": "Usage: sidelock elect NAME [flags] [-- CMD…]\n",
 		"show": "Usage: sidelock show NAME [flags]\n", "locks": "Usage: sidelock locks [flags]\n",
 	} {
 		out := invoke(t, nil, command, "--help")

@@ -20,34 +20,21 @@ import (
 const valueHelp = `Read and write the small values of locks. A value persists after its lock is
 released, so the next holder can resume where the previous one stopped:
 
-  row=$(sidelock value get) || exit
+  row=$(sidelock value get import) || exit
   …
-  sidelock value set -- "$row" || exit
+  sidelock value set import -- "$row" || exit
 
-Under sidelock run, the lock name and token come from the environment. After the
-lock is lost, set writes nothing and exits with 76. If a response is lost and
-the value may have been written, it exits with 74.`
+Under sidelock run import, writes to that lock's value use the fencing token
+from the environment. After the lock is lost, set writes nothing and exits with
+76. If a response is lost and the value may have been written, it exits with 74.`
 
-// valueFlags holds the flags of the commands that operate on a single value.
+// valueFlags holds the lock name and the flags of the commands that operate on a single value.
 type valueFlags struct {
-	Lock string `flag:"lock" placeholder:"NAME" help:"Name of the lock. Default: the one that this command runs under."`
+	Name string
 	clientFlags
 }
 
-// check defaults the lock name to that of the enclosing grant and validates it.
-func (v *valueFlags) check(c *invocation) error {
-	enclosing := c.enclosingLocks()
-	switch {
-	case v.Lock != "":
-		return c.checkName("lock", v.Lock)
-	case len(enclosing) == 0:
-		return c.flagError("lock", "is missing: pass --lock NAME")
-	case len(enclosing) > 1:
-		return c.flagError("lock", "is missing: this command runs under several locks, %s", strings.Join(enclosing, " and "))
-	}
-	v.Lock = enclosing[0]
-	return c.checkName("lock", v.Lock)
-}
+func (v *valueFlags) setArguments(args []string) { v.Name = args[0] }
 
 // enclosingLocks returns the resource names of the innermost grant that this process runs under.
 func (c *invocation) enclosingLocks() []string {
@@ -56,11 +43,11 @@ func (c *invocation) enclosingLocks() []string {
 
 // admin returns a client that waits for a restarting sidecar, since the job can outlive the restart.
 func (v *valueFlags) admin(m *progressReporter) (*admin.Admin, error) {
-	cl, err := v.retryingClient(m, client.WithRetryFor(sidecarWaitTimeout))
+	cl, err := v.retryingClient(m, client.WithRetryTimeout(sidecarWaitTimeout))
 	return admin.New(cl), err
 }
 
-// getValueCommand implements `sidelock value get`.
+// getValueCommand implements `sidelock value get NAME`.
 type getValueCommand struct {
 	valueFlags
 	outputFlag
@@ -68,16 +55,13 @@ type getValueCommand struct {
 
 // Run prints the raw value, or nothing if there is none.
 func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
-	if err := g.check(c); err != nil {
-		return err
-	}
 	m := newProgressReporter(c, nil)
 	defer m.out.flush()
 	cl, err := g.admin(m)
 	if err != nil {
 		return err
 	}
-	v, err := cl.GetValue(ctx, g.Lock)
+	v, err := cl.GetValue(ctx, g.Name)
 	switch {
 	case err != nil:
 		return err
@@ -92,21 +76,21 @@ func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
 	return nil
 }
 
-// writeFlags holds the flags of the commands that modify a value.
-type writeFlags struct {
+// valueWriteFlags holds the flags of the commands that modify a value.
+type valueWriteFlags struct {
 	valueFlags
 	Token   uint64 `flag:"token" placeholder:"T" help:"Write only while the grant with this fencing token holds the lock. Default: the token that this command runs under."`
 	Version uint64 `flag:"version" placeholder:"N" help:"Write only if the value has this version, as shown by value list. 0 means that it must not exist."`
 }
 
 // write calls change with the conditions given by the flags.
-func (w *writeFlags) write(ctx context.Context, c *invocation, change func(*admin.Admin, admin.Condition) error) error {
+func (w *valueWriteFlags) write(ctx context.Context, c *invocation, change func(*admin.Admin, admin.Condition) error) error {
 	if c.isSet("token") && w.Token == 0 {
 		return c.flagError("token", "0 is not a valid fencing token: tokens start at 1")
 	}
 	var err error
 	if w.Token == 0 {
-		if w.Token, err = c.enclosingToken(w.Lock); err != nil {
+		if w.Token, err = c.enclosingToken(w.Name); err != nil {
 			return err
 		}
 	}
@@ -122,7 +106,7 @@ func (w *writeFlags) write(ctx context.Context, c *invocation, change func(*admi
 	// Without --version any version may be replaced, but each request names one, so that a delayed copy
 	// cannot undo a later change. Only a holder repeats a write that may have succeeded: without a token,
 	// the conflicting version may belong to another client that has already seen ours.
-	for !c.isSet("version") && errorCode(err) == api.ValueChanged && (!unknown || w.Token != 0) {
+	for !c.isSet("version") && errorCode(err) == api.CodeVersionMismatch && (!unknown || w.Token != 0) {
 		rejected, _ := errors.AsType[*client.Error](err)
 		if rejected.Version == *cond.Version {
 			break
@@ -136,25 +120,25 @@ func (w *writeFlags) write(ctx context.Context, c *invocation, change func(*admi
 
 // explainError maps the result of a write to a message and an exit code. unknown reports whether any attempt
 // may have taken effect.
-func (w *writeFlags) explainError(c *invocation, err error, unknown bool) error {
+func (w *valueWriteFlags) explainError(c *invocation, err error, unknown bool) error {
 	switch {
 	case err == nil:
 		return nil
 	case unknown && errors.Is(err, client.ErrStaleToken):
 		return unknownOutcome("lock %s is no longer held with token %d, so stop this work; "+
-			"a response was lost, and the value may have been changed before that", w.Lock, w.Token)
-	case unknown && errorCode(err) == api.ValueChanged:
+			"a response was lost, and the value may have been changed before that", w.Name, w.Token)
+	case unknown && errorCode(err) == api.CodeVersionMismatch:
 		return unknownOutcome("a response was lost, and the value of lock %s has changed, possibly through this "+
-			"command; check it with `sidelock value get` before you retry", w.Lock)
+			"command; check it with `sidelock value get` before you retry", w.Name)
 	case unknown:
 		return unknownOutcome("%s; check the value with `sidelock value get` before you retry", c.explain(err))
 	case errors.Is(err, client.ErrStaleToken):
 		return &exitError{code: ExitLost, text: fmt.Sprintf(
 			"nothing was written: lock %s is no longer held with token %d, and the value now belongs to the next holder. "+
-				"Stop this work", w.Lock, w.Token)}
-	case errorCode(err) == api.ValueChanged:
+				"Stop this work", w.Name, w.Token)}
+	case errorCode(err) == api.CodeVersionMismatch:
 		return &exitError{code: ExitHeld, text: fmt.Sprintf(
-			"nothing was written: the value of lock %s has changed since version %d; read it again", w.Lock, w.Version)}
+			"nothing was written: the value of lock %s has changed since version %d; read it again", w.Name, w.Version)}
 	}
 	return err
 }
@@ -181,23 +165,22 @@ func (c *invocation) enclosingToken(lock string) (uint64, error) {
 	return token, nil
 }
 
-// setValueCommand implements `sidelock value set VALUE`.
+// setValueCommand implements `sidelock value set NAME VALUE`.
 type setValueCommand struct {
 	Value string
-	writeFlags
+	valueWriteFlags
 }
+
+func (s *setValueCommand) setArguments(args []string) { s.Name, s.Value = args[0], args[1] }
 
 // Run writes the value. It prints nothing, because scripts call it often.
 func (s *setValueCommand) Run(ctx context.Context, c *invocation) error {
-	if err := s.check(c); err != nil {
-		return err
-	}
 	data, err := s.data(c)
 	if err != nil {
 		return err
 	}
 	return s.write(ctx, c, func(cl *admin.Admin, cond admin.Condition) error {
-		_, err := cl.PutValue(ctx, s.Lock, data, cond)
+		_, err := cl.PutValue(ctx, s.Name, data, cond)
 		return err
 	})
 }
@@ -221,16 +204,13 @@ func (s *setValueCommand) data(c *invocation) ([]byte, error) {
 	return data, nil
 }
 
-// deleteValueCommand implements `sidelock value delete`.
-type deleteValueCommand struct{ writeFlags }
+// deleteValueCommand implements `sidelock value delete NAME`.
+type deleteValueCommand struct{ valueWriteFlags }
 
 // Run deletes the value.
 func (d *deleteValueCommand) Run(ctx context.Context, c *invocation) error {
-	if err := d.check(c); err != nil {
-		return err
-	}
 	return d.write(ctx, c, func(cl *admin.Admin, cond admin.Condition) error {
-		return cl.DeleteValue(ctx, d.Lock, cond)
+		return cl.DeleteValue(ctx, d.Name, cond)
 	})
 }
 

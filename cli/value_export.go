@@ -105,7 +105,7 @@ func (i *importCommand) write(ctx context.Context, cl *admin.Admin, v *api.Value
 			return false, nil
 		}
 		_, err = cl.RestoreValue(ctx, v, admin.Condition{Version: &current.Version})
-		if errorCode(err) != api.ValueChanged {
+		if errorCode(err) != api.CodeVersionMismatch {
 			return err == nil, err
 		}
 	}

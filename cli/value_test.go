@@ -60,7 +60,7 @@ func (v *valueFixture) wantOutput(stdout string, words ...string) {
 	}
 }
 
-func TestValue_UnderLock_DefaultsNameAndToken(t *testing.T) {
+func TestValue_UnderLock_UsesEnclosingToken(t *testing.T) {
 	t.Parallel()
 	v := newValueFixture(t)
 	l, err := v.Client().Lock(t.Context(), "import", client.LockOptions{})
@@ -68,27 +68,27 @@ func TestValue_UnderLock_DefaultsNameAndToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	lock, fence, held := "SIDELOCK_LOCK=import", "FENCING_TOKEN="+formatToken(l.Token()), "SIDELOCK_HELD=lock/import/"+formatToken(l.Token())
-	v.wantOutput("", lock, fence, "get")
-	v.wantOutput("", lock, fence, "set", "row 4")
-	v.wantOutput("row 4", lock, fence, "get")
+	v.wantOutput("", lock, fence, "get", "import")
+	v.wantOutput("", lock, fence, "set", "import", "row 4")
+	v.wantOutput("row 4", lock, fence, "get", "import")
 	if saved, err := l.Load(t.Context()); string(saved) != "row 4" || err != nil {
 		t.Errorf("loaded %q, %v", saved, err)
 	}
 	// Inside a nested lock, a write to the outer lock still uses the outer grant's token.
-	v.wantOutput("", "SIDELOCK_LOCK=other", "FENCING_TOKEN=1", held, "set", "--lock", "import", "row 5")
-	_, stderr := v.run("", ExitUsage, lock, "set", "row 6")
+	v.wantOutput("", "SIDELOCK_LOCK=other", "FENCING_TOKEN=1", held, "set", "import", "row 5")
+	_, stderr := v.run("", ExitUsage, lock, "set", "import", "row 6")
 	mustContain(t, stderr, "FENCING_TOKEN is missing")
-	_, stderr = v.run("", ExitUsage, "SIDELOCK_LOCK=a,b", fence, "get")
-	mustContain(t, stderr, "several locks, a and b")
+	_, stderr = v.run("", ExitUsage, lock, fence, "set", "row-6")
+	mustContain(t, stderr, "VALUE is missing; usage: sidelock value set NAME VALUE")
 	if err := l.Release(t.Context()); err != nil {
 		t.Error(err)
 	}
-	for _, words := range [][]string{{lock, fence, "set", "row 6"}, {lock, fence, "delete"},
-		{"SIDELOCK_LOCK=other", "FENCING_TOKEN=1", held, "set", "--lock", "import", "row 6"}} {
+	for _, words := range [][]string{{lock, fence, "set", "import", "row 6"}, {lock, fence, "delete", "import"},
+		{"SIDELOCK_LOCK=other", "FENCING_TOKEN=1", held, "set", "import", "row 6"}} {
 		_, stderr := v.run("", ExitLost, words...)
 		mustContain(t, stderr, "nothing was written: lock import is no longer held with token "+formatToken(l.Token()))
 	}
-	v.wantOutput("row 5", "get", "--lock", "import")
+	v.wantOutput("row 5", "get", "import")
 }
 
 func TestValue_Set_RejectsEmptyOversizedOrChanged(t *testing.T) {
@@ -100,20 +100,20 @@ func TestValue_Set_RejectsEmptyOversizedOrChanged(t *testing.T) {
 		words  string
 		stderr string
 	}{
-		{"", ExitUsage, "get", "--lock: is missing: pass --lock NAME"},
-		{"", ExitUsage, "set --lock a -", "the value is empty, and nothing was written"},
-		{strings.Repeat("a", 32<<10+1), ExitUsage, "set --lock a -", "exceeds the limit of 32768 bytes"},
-		{"a\x00\xff\n", ExitOK, "set --lock a --version 0 -", ""},
-		{"", ExitUsage, "set --lock a -5", "an argument that begins with - needs -- before it"},
-		{"", ExitHeld, "set --lock a --version 0 -- -5", "has changed since version 0"},
-		{"", ExitHeld, "delete --lock a --version 7", "has changed since version 7"},
+		{"", ExitUsage, "get", "NAME is missing; usage: sidelock value get NAME"},
+		{"", ExitUsage, "set a -", "the value is empty, and nothing was written"},
+		{strings.Repeat("a", 32<<10+1), ExitUsage, "set a -", "exceeds the limit of 32768 bytes"},
+		{"a\x00\xff\n", ExitOK, "set a --version 0 -", ""},
+		{"", ExitUsage, "set a -5", "an argument that begins with - needs -- before it"},
+		{"", ExitHeld, "set a --version 0 -- -5", "has changed since version 0"},
+		{"", ExitHeld, "delete a --version 7", "has changed since version 7"},
 	} {
 		_, stderr := v.run(c.stdin, c.code, strings.Fields(c.words)...)
 		mustContain(t, stderr, c.stderr)
 	}
-	v.wantOutput("a\x00\xff\n", "get", "--lock", "a")
-	v.wantOutput("", "delete", "--lock", "a")
-	v.wantOutput("", "get", "--lock", "a")
+	v.wantOutput("a\x00\xff\n", "get", "a")
+	v.wantOutput("", "delete", "a")
+	v.wantOutput("", "get", "a")
 }
 
 // TestValue_ExportImport_KeepsBytesAndNewerValues moves values to another cluster.
@@ -122,26 +122,26 @@ func TestValue_ExportImport_KeepsBytesAndNewerValues(t *testing.T) {
 	from, to := newValueFixture(t), newValueFixture(t)
 	for lock, data := range map[string]string{"bytes": "\x00\xff\n", "text": "<row 4>\n", "newer": "old", "older": "new"} {
 		if lock == "older" {
-			to.run("old", ExitOK, "set", "--lock", lock, "-")
+			to.run("old", ExitOK, "set", lock, "-")
 		}
-		from.run(data, ExitOK, "set", "--lock", lock, "-")
+		from.run(data, ExitOK, "set", lock, "-")
 	}
-	to.wantOutput("", "set", "--lock", "newer", "new")
+	to.wantOutput("", "set", "newer", "new")
 	export, _ := from.run("", ExitOK, "export")
 	for _, wrong := range []string{export[:len(export)-9], export + export, `{"values":[{"name":"bytes"}]}`} {
 		_, stderr := to.run(wrong, ExitFailed, "import")
 		mustContain(t, stderr, "nothing was written: standard input is not the output of `sidelock value export`")
 	}
-	to.wantOutput("", "get", "--lock", "bytes")
+	to.wantOutput("", "get", "bytes")
 	for range 2 { // importing is idempotent
 		stdout, _ := to.run(export, ExitOK, "import")
 		mustContain(t, stdout, "newer: kept, because it was written after the export", "3 values written")
 		for lock, data := range map[string]string{"bytes": "\x00\xff\n", "text": "<row 4>\n", "newer": "new", "older": "new"} {
-			to.wantOutput(data, "get", "--lock", lock)
+			to.wantOutput(data, "get", lock)
 		}
 	}
 	to.run(export, ExitOK, "import", "--overwrite")
-	to.wantOutput("old", "get", "--lock", "newer")
+	to.wantOutput("old", "get", "newer")
 	table, _ := to.run("", ExitOK, "list", "--prefix", "t")
 	mustContain(t, table, "LOCK  VALUE     BYTES  VERSION", "text  <row 4>\uFFFD  8")
 }

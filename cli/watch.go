@@ -86,14 +86,14 @@ func printEvent(p *printer, at string, e admin.Event) {
 	if waited := orZero(e.Waited); waited > 0 {
 		parts = append(parts, "waited "+formatDuration(waited.Duration()))
 	}
-	if late := orZero(e.Late); late > 0 {
+	if late := orZero(e.ExpiryDelay); late > 0 {
 		parts = append(parts, formatDuration(late.Duration())+" late")
 	}
 	if e.Reason != "" {
 		parts = append(parts, e.Reason)
 	}
-	if e.Why != "" {
-		parts = append(parts, "because: "+e.Why)
+	if e.Message != "" {
+		parts = append(parts, "because: "+e.Message)
 	}
-	p.line("%-8s  %-13s  %-8s  %s  %s", at, sanitize(e.Event), e.Kind, sanitize(e.Name), sanitize(strings.Join(parts, ", ")))
+	p.line("%-8s  %-14s  %-8s  %s  %s", at, sanitize(e.Event), e.Kind, sanitize(e.Name), sanitize(strings.Join(parts, ", ")))
 }

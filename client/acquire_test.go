@@ -199,7 +199,7 @@ func TestTryLock_Held_ReturnsErrHeld(t *testing.T) {
 func TestTryLock_Outage_GivesUp(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		s.down.Store(true)
-		a := s.startTryLock(s.newClient(WithRetryFor(5*time.Second)), LockOptions{})
+		a := s.startTryLock(s.newClient(WithRetryTimeout(5*time.Second)), LockOptions{})
 		time.Sleep(4 * time.Second)
 		a.wantBlocked(t)
 		time.Sleep(4 * time.Second)
@@ -238,11 +238,11 @@ func TestTryLock_LongRetryAfter_GivesUpInTime(t *testing.T) {
 	})
 }
 
-// This test verifies the advice in docs/go-client.md for surviving a sidecar restart.
+// This test verifies the advice in docs/guides/go-client.md for surviving a sidecar restart.
 func TestTryLock_LongRetryTimeout_OutlastsDraining(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		began := time.Now()
-		a := s.startTryLock(s.newClient(WithRetryFor(time.Minute)), LockOptions{})
+		a := s.startTryLock(s.newClient(WithRetryTimeout(time.Minute)), LockOptions{})
 		for time.Since(began) < 25*time.Second {
 			s.expect("POST /v1/locks/nightly/hold").reject(503, "draining")
 		}
@@ -314,7 +314,7 @@ func TestLock_RetryAfter_IsHonored(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		a := s.startLock(s.newClient(), LockOptions{})
 		began := time.Now()
-		s.expect("POST /v1/locks/nightly/hold").respond(429, `{"code":"sidecar_full"}`, "Retry-After", "7")
+		s.expect("POST /v1/locks/nightly/hold").respond(429, `{"code":"too_many_requests"}`, "Retry-After", "7")
 		stream := s.expect("POST /v1/locks/nightly/hold")
 		if took := time.Since(began); took < 7*time.Second || took > 9*time.Second {
 			t.Errorf("asked again after %s", took)
@@ -328,13 +328,13 @@ func TestLock_RetryAfter_IsHonored(t *testing.T) {
 // A job that starts during an outage must not shift the time at which the next round becomes overdue.
 func TestLock_RoundAfterOutage_KeepsNextDueTime(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		a := s.startLock(s.newClient(), LockOptions{Round: "mon", Next: 24 * time.Hour})
+		a := s.startLock(s.newClient(), LockOptions{Round: "mon", NextRunIn: 24 * time.Hour})
 		due := time.Now().Add(24 * time.Hour)
 		for range 200 {
 			s.expect("POST /v1/locks/nightly/hold").reject(503, "no_quorum")
 		}
 		stream := s.expect("POST /v1/locks/nightly/hold")
-		next, err := time.ParseDuration(stream.form.Get("next"))
+		next, err := time.ParseDuration(stream.form.Get("next_run_in"))
 		if late := time.Now().Add(next).Sub(due); err != nil || late.Abs() > time.Second {
 			t.Errorf("%v: the next round is due %s late", err, late)
 		}
@@ -374,7 +374,7 @@ func TestLock_InvalidGrant_FailsWithoutRetry(t *testing.T) {
 			runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 				a := s.startLock(s.newClient(), LockOptions{})
 				answer(s.expect("POST /v1/locks/nightly/hold"))
-				if _, err := a.result(t); !errors.Is(err, ErrNotSidelock) {
+				if _, err := a.result(t); !errors.Is(err, ErrUnexpectedResponse) {
 					t.Errorf("%v", err)
 				}
 				s.expect("DELETE /v1/locks/nightly").respondReleased()
@@ -395,7 +395,7 @@ func TestLock_ErrorFromOtherServer_FailsWithoutRetry(t *testing.T) {
 				w.WriteHeader(status)
 				_, _ = io.WriteString(w, `{"code":"lock_held"}`)
 			}))
-			if _, err := s.newClient().Lock(background, "nightly", LockOptions{}); !errors.Is(err, ErrNotSidelock) {
+			if _, err := s.newClient().Lock(background, "nightly", LockOptions{}); !errors.Is(err, ErrUnexpectedResponse) {
 				t.Errorf("%v", err)
 			}
 		})
@@ -447,9 +447,9 @@ func TestDuration_WithoutUnit_ErrorSuggestsSeconds(t *testing.T) {
 		for name, ask := range map[string]func() error{
 			"the TTL of a lock":     func() error { _, err := c.TryLock(background, "a", LockOptions{TTL: 60}); return err },
 			"Grace":                 func() error { _, err := c.TryLock(background, "a", LockOptions{Grace: 60}); return err },
-			"Next":                  func() error { _, err := c.TryLock(background, "a", LockOptions{Next: 60}); return err },
-			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", HoldOptions{TTL: 60}); return err },
-			"WithRetryFor":          func() error { _, err := New("", WithRetryFor(60)); return err },
+			"Next":                  func() error { _, err := c.TryLock(background, "a", LockOptions{NextRunIn: 60}); return err },
+			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", LeaseOptions{TTL: 60}); return err },
+			"WithRetryTimeout":      func() error { _, err := New("", WithRetryTimeout(60)); return err },
 		} {
 			if err := ask(); err == nil || !strings.Contains(err.Error(), " is 60ns; did you mean 60*time.Second?") {
 				t.Errorf("%s: %v", name, err)

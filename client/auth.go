@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// WithAPIKey sends an API key with every request. A sidecar started with --api-access-file requires one. The key is
+// WithAPIKey sends an API key with every request. A sidecar started with --api-auth-file requires one. The key is
 // sent to whichever address the client is configured with, so over plain HTTP to another machine it is visible to
 // anyone on the network path.
 func WithAPIKey(key string) Option {

@@ -195,7 +195,7 @@ func TestTLS_Misconfigured_FailsFastWithHint(t *testing.T) {
 		secure.URL: "certificate is not trusted",
 		strings.Replace(plain.URL, "http:", "https:", 1): "does not support TLS",
 	} {
-		c, err := New(base, WithRetryFor(time.Hour), WithAPIKey(testAPIKey))
+		c, err := New(base, WithRetryTimeout(time.Hour), WithAPIKey(testAPIKey))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -222,7 +222,7 @@ func TestWithAPIKey_Redirect_IsNotFollowed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := getLock(t.Context(), c, "nightly"); !errors.Is(err, ErrNotSidelock) {
+	if _, err := getLock(t.Context(), c, "nightly"); !errors.Is(err, ErrUnexpectedResponse) {
 		t.Error(err)
 	}
 	if len(other.requests) > 0 {
@@ -235,7 +235,7 @@ func TestLock_MissingAPIKey_FailsFastWithHint(t *testing.T) {
 	g := &authServer{key: testAPIKey}
 	s := httptest.NewServer(g)
 	defer s.Close()
-	c, err := New(s.URL, WithRetryFor(time.Hour))
+	c, err := New(s.URL, WithRetryTimeout(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,7 @@ func TestLock_SidecarRestarts_StaysHeld(t *testing.T) {
 		}
 		mustRelease(t, h)
 		var past api.History
-		err = newNodeClient(t, n).Call(t.Context(), http.MethodGet, "/v1/locks/"+lock+"/history", nil, &past)
+		err = newNodeClient(t, n).Do(t.Context(), http.MethodGet, "/v1/locks/"+lock+"/history", nil, &past)
 		if err != nil || len(past.Events) == 0 || past.Events[len(past.Events)-1].Event != "released" {
 			t.Errorf("%s: %+v, %v", name, past, err)
 		}
@@ -66,7 +66,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 	c := newNodeClient(t, n)
 	h := mustHold(t, c, "nightly", LockOptions{TTL: time.Minute, Owner: "web-0"})
 	path := fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token())
-	if err := c.Call(t.Context(), http.MethodDelete, path, url.Values{"reason": {"stuck"}}, new(api.Forced)); !errors.Is(err,
+	if err := c.Do(t.Context(), http.MethodDelete, path, url.Values{"message": {"stuck"}}, new(api.ForceReleaseResponse)); !errors.Is(err,
 		ErrForbidden) {
 		t.Errorf("unprivileged force release: got %v, want ErrForbidden", err)
 	}
@@ -79,7 +79,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 	}
 	<-h.Context().Done()
 	var lost *LostError
-	if err := context.Cause(h.Context()); !errors.As(err, &lost) || lost.Reason != reasonForced || lost.Why != "stuck" {
+	if err := context.Cause(h.Context()); !errors.As(err, &lost) || lost.Reason != reasonForceReleased || lost.Message != "stuck" {
 		t.Errorf("%v", err)
 	}
 	// The former holder's work may still be stopping.
@@ -99,7 +99,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 }
 
 // forceRelease force-releases a grant through the admin socket.
-func forceRelease(t *testing.T, n *chaos.Node, lock string, token uint64) (forced api.Forced, err error) {
+func forceRelease(t *testing.T, n *chaos.Node, lock string, token uint64) (forced api.ForceReleaseResponse, err error) {
 	t.Helper()
 	admin, err := New("unix://" + filepath.Join(n.Dir, "admin.sock"))
 	if err != nil {
@@ -107,7 +107,7 @@ func forceRelease(t *testing.T, n *chaos.Node, lock string, token uint64) (force
 	}
 	defer admin.Close()
 	path := fmt.Sprintf("/v1/locks/%s/holders/%d", lock, token)
-	err = admin.Call(t.Context(), http.MethodDelete, path, url.Values{"reason": {"stuck"}}, &forced)
+	err = admin.Do(t.Context(), http.MethodDelete, path, url.Values{"message": {"stuck"}}, &forced)
 	return forced, err
 }
 
@@ -116,7 +116,7 @@ func TestSession_SidecarRestarts_KeepsLocks(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	n := g.Leader()
-	session := newNodeClient(t, n).NewSession(t.Context())
+	session := newNodeClient(t, n).NewLockGroup(t.Context())
 	var locks []*Lock
 	for _, name := range []string{"disk-a", "disk-b"} {
 		l, err := session.Lock(t.Context(), name, LockOptions{TTL: 9 * time.Second})
@@ -147,7 +147,7 @@ func TestSession_SidecarRestarts_KeepsLocks(t *testing.T) {
 	<-session.Context().Done()
 	<-locks[1].Context().Done()
 	var lost *LostError
-	if err := context.Cause(locks[1].Context()); !errors.As(err, &lost) || lost.Reason != reasonForced || lost.Name != "disk-a" {
+	if err := context.Cause(locks[1].Context()); !errors.As(err, &lost) || lost.Reason != reasonForceReleased || lost.Name != "disk-a" {
 		t.Errorf("the other lock: %v", err)
 	}
 	if err := session.Release(t.Context()); !errors.Is(err, ErrLost) {
@@ -269,7 +269,7 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 			}
 		}
 	}
-	first, err := newNodeClient(t, g.Nodes[0]).Campaign(ctx, "scheduler", "one", HoldOptions{Owner: "web-0"})
+	first, err := newNodeClient(t, g.Nodes[0]).Campaign(ctx, "scheduler", "one", LeaseOptions{Owner: "web-0"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -279,7 +279,7 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 	second := newNodeClient(t, g.Nodes[1])
 	wg.Go(func() {
 		l, err := second.Campaign(ctx, "scheduler", "two",
-			HoldOptions{Owner: "web-1", OnQueued: func(p int) { standby <- p }})
+			LeaseOptions{Owner: "web-1", OnQueued: func(p int) { standby <- p }})
 		if err != nil {
 			t.Error(err)
 		}
@@ -324,7 +324,7 @@ func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
 	// Local reads work without a quorum.
 	readLocal := func() (*api.Lock, error) {
 		l := new(api.Lock)
-		return l, c.Call(t.Context(), http.MethodGet, "/v1/locks/nightly", url.Values{"consistency": {"local"}}, l)
+		return l, c.Do(t.Context(), http.MethodGet, "/v1/locks/nightly", url.Values{"consistency": {"local"}}, l)
 	}
 	chaos.Until(t, 10*time.Second, "the replica to catch up", func() error {
 		if l, err := readLocal(); err != nil || len(l.Holders) == 0 {
@@ -339,7 +339,7 @@ func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
 	if err != nil || len(local.Holders) == 0 || local.Holders[0].Token != h.Token() {
 		t.Errorf("%+v, %v", local, err)
 	}
-	hasty := newNodeClient(t, g.Nodes[0], WithRetryFor(0))
+	hasty := newNodeClient(t, g.Nodes[0], WithRetryTimeout(0))
 	if _, err := getLock(t.Context(), hasty, "nightly"); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("%v", err)
 	}
@@ -393,7 +393,7 @@ func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			for range 20 {
-				l, err := c.LockAll(ctx, names, HoldOptions{})
+				l, err := c.LockAll(ctx, names, LeaseOptions{})
 				if err != nil {
 					t.Error(err)
 					return
@@ -410,7 +410,7 @@ func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
 	wg.Wait()
 	c := newNodeClient(t, g.Nodes[0])
 	l := mustHold(t, c, "b", LockOptions{})
-	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, HoldOptions{}); !errors.Is(err, ErrHeld) {
+	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, LeaseOptions{}); !errors.Is(err, ErrHeld) {
 		t.Errorf("without waiting: %v", err)
 	}
 	mustRelease(t, l)

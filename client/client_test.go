@@ -148,8 +148,8 @@ func TestUnixSocket_PermissionDenied_FailsFast(t *testing.T) {
 }
 
 func TestError_MatchesSentinels(t *testing.T) {
-	all := []error{ErrHeld, ErrLost, ErrStaleToken, ErrUnavailable, ErrOutcomeUnknown, ErrTooMany, ErrForbidden,
-		ErrInvalid, ErrNotSidelock, ErrReleased}
+	all := []error{ErrHeld, ErrLost, ErrStaleToken, ErrUnavailable, ErrOutcomeUnknown, ErrTooManyRequests, ErrForbidden,
+		ErrInvalid, ErrUnexpectedResponse, ErrReleased}
 	for _, tc := range []struct {
 		err  error
 		want []error
@@ -162,7 +162,7 @@ func TestError_MatchesSentinels(t *testing.T) {
 		{errorFromProblem("x", api.Problem{Status: 409, Code: "token_required"}), nil},
 		{errorFromProblem("x", api.Problem{Status: 410, Code: "lease_ended"}), []error{ErrLost}},
 		{errorFromProblem("x", api.Problem{Status: 412, Code: "stale_token"}), []error{ErrStaleToken}},
-		{errorFromProblem("x", api.Problem{Status: 429, Code: "overloaded"}), []error{ErrTooMany}},
+		{errorFromProblem("x", api.Problem{Status: 429, Code: "overloaded"}), []error{ErrTooManyRequests}},
 		{errorFromProblem("x", api.Problem{Status: 503, Code: "no_quorum"}), []error{ErrUnavailable}},
 		{errorFromProblem("x", api.Problem{Status: 504, Code: "outcome_unknown"}), []error{ErrUnavailable, ErrOutcomeUnknown}},
 		{errorFromProblem("x", api.Problem{Status: 403, Code: "forbidden"}), []error{ErrForbidden}},
@@ -170,11 +170,11 @@ func TestError_MatchesSentinels(t *testing.T) {
 		{errorFromProblem("x", api.Problem{Status: 422, Code: "lease_mismatch"}), []error{ErrInvalid}},
 		{errorFromProblem("x", api.Problem{Status: 404, Code: "not_found"}), []error{ErrInvalid}},
 		{errorFromProblem("x", api.Problem{Status: 500, Code: "internal"}), nil},
-		{errorFromProblem("x", api.Problem{Status: 502}), []error{ErrUnavailable, ErrNotSidelock}},
-		{&LostError{Reason: reasonForced}, []error{ErrLost}},
+		{errorFromProblem("x", api.Problem{Status: 502}), []error{ErrUnavailable, ErrUnexpectedResponse}},
+		{&LostError{Reason: reasonForceReleased}, []error{ErrLost}},
 		{&unreachableError{"x", net.ErrClosed}, []error{ErrUnavailable}},
 		{contextError(doneContexts()["late"], "x", &unreachableError{"x", net.ErrClosed}), []error{ErrUnavailable}},
-		{unexpectedResponseError("x", "y"), []error{ErrNotSidelock}},
+		{unexpectedResponseError("x", "y"), []error{ErrUnexpectedResponse}},
 		{ErrReleased, []error{ErrReleased}},
 	} {
 		for _, e := range all {
@@ -200,12 +200,12 @@ func TestError_MessageIncludesDetails(t *testing.T) {
 		}), "sidelock: acquire lock nightly: Lock is held (lock_held): by web-1 for 8s, and 2 more"},
 		{errorFromProblem("renew lock nightly", api.Problem{
 			Status: 410, Code: "lease_ended", Title: "Lease has ended", Detail: "d",
-			Reason: reasonForced, EndedAgo: new(api.Milliseconds(3000)), Why: "stuck",
+			Reason: reasonForceReleased, EndedAgo: new(api.Milliseconds(3000)), Message: "stuck",
 		}),
-			"sidelock: renew lock nightly: Lease has ended (lease_ended): forced 3s ago: stuck"},
+			"sidelock: renew lock nightly: Lease has ended (lease_ended): force_released 3s ago: stuck"},
 		{errorFromProblem("x", api.Problem{Status: 410, Code: "lease_ended", Title: "Lost", Reason: reasonExpired}), "sidelock: x: Lost (lease_ended): expired"},
 		{errorFromProblem("x", api.Problem{Status: 503, Code: "no_leader", Title: "No Raft leader", Detail: "nothing happened"}), "sidelock: x: No Raft leader (no_leader): nothing happened"},
-		{&LostError{Kind: KindLock, Name: "nightly", Token: 7, Reason: reasonForced, Why: "stuck"}, "sidelock: lock nightly (token 7) is lost: forced: stuck"},
+		{&LostError{Kind: KindLock, Name: "nightly", Token: 7, Reason: reasonForceReleased, Message: "stuck"}, "sidelock: lock nightly (token 7) is lost: force_released: stuck"},
 		{&LostError{Kind: KindElection, Name: "boss", Token: 7, Reason: reasonExpired}, "sidelock: election boss (token 7) is lost: expired"},
 	} {
 		if got := tc.err.Error(); got != tc.want {
@@ -225,7 +225,7 @@ func TestError_MessageIncludesDetails(t *testing.T) {
 			t.Errorf("%v: %s", err, text)
 		}
 	}
-	c, err := New("http://127.0.0.1:1", WithRetryFor(0))
+	c, err := New("http://127.0.0.1:1", WithRetryTimeout(0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +254,7 @@ func TestLock_PeerPort_ErrorHasHint(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	_, err = c.Lock(ctx, "nightly", LockOptions{}) // does not wait for a sidecar
-	if !errors.Is(err, ErrNotSidelock) || !strings.Contains(fmt.Sprint(err), "peer port") {
+	if !errors.Is(err, ErrUnexpectedResponse) || !strings.Contains(fmt.Sprint(err), "peer port") {
 		t.Errorf("%v", err)
 	}
 }

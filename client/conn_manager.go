@@ -141,7 +141,7 @@ func (cm *connManager) handlePipelineClosed(p *pipeline, err error) {
 		}
 	}
 	cm.resyncing = cm.resyncing && cm.active != nil
-	if errors.Is(err, errPipelineUnsupported) || errors.Is(err, ErrTooMany) && (!cm.c.remote || cm.failures >= maxOverloadedSidecars) {
+	if errors.Is(err, errPipelineUnsupported) || errors.Is(err, ErrTooManyRequests) && (!cm.c.remote || cm.failures >= maxOverloadedSidecars) {
 		cm.unaryBackoff = min(maxUnaryBackoff, max(time.Second, 2*cm.unaryBackoff))
 		cm.unaryUntil, cm.retryAt = time.Now().Add(cm.unaryBackoff), time.Time{}
 	} else if !unused {
@@ -206,7 +206,7 @@ func (cm *connManager) handleKeepAlive(p *pipeline, msg *pipelineMessage) {
 	p.pendingKeepAlives--
 	p.unresponsiveTime = 0
 	for _, valid := range msg.Holds {
-		for _, id := range valid.Calls {
+		for _, id := range valid.RequestIDs {
 			if req := p.requests[id]; req != nil && req.granted {
 				req.hold.confirmUntil(deadline{msg.sentAt, min(valid.ValidFor.Duration(), req.hold.ttl)})
 			}

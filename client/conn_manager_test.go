@@ -104,7 +104,7 @@ func TestLock_SidecarFullOnResume_IsRenewed(t *testing.T) {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			f := &grantingSidecar{t: t}
 			c := f.newClient(s)
-			l, err := c.LockAll(t.Context(), names, HoldOptions{TTL: 15 * time.Second})
+			l, err := c.LockAll(t.Context(), names, LeaseOptions{TTL: 15 * time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -179,11 +179,11 @@ func TestFailover_CentralSidecarsFull_TriesNext(t *testing.T) {
 			case pipes.Load() == 1:
 				w.WriteHeader(http.StatusTooManyRequests)
 			default:
-				servePipeline(w, r, func(call *api.PipelineCall) any {
-					if call.Do == "hold" {
+				servePipeline(w, r, func(call *api.PipelineRequest) any {
+					if call.Op == "hold" {
 						return sidecarFullResponse(call)
 					}
-					return &api.PipelineAlive{ID: call.ID, Status: http.StatusOK}
+					return &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK}
 				})
 			}
 		})

@@ -13,7 +13,7 @@
 //
 //   - [Client.Lock] blocks until it acquires a lock, and [Client.TryLock] fails if the lock is held. [Client.With]
 //     holds a lock for the duration of a function.
-//   - [Client.LockAll] acquires several locks atomically. A [Session] acquires them one at a time.
+//   - [Client.LockAll] acquires several locks atomically. A [LockGroup] acquires them one at a time.
 //   - [Client.Campaign] blocks until this program wins an election. [Client.Observe] watches for leader changes.
 //   - [Lock.Save] checkpoints the progress of a job, and the next holder reads it with [Lock.Load].
 //
@@ -71,7 +71,7 @@
 // the details of a rejected request, such as the current holders of the lock.
 //
 // The client retries a request if no sidecar responds or if the status is 429, 502, 503 or 504. It uses exponential
-// backoff and honors Retry-After. [WithRetryFor] limits how long it retries. Retries are idempotent because the
+// backoff and honors Retry-After. [WithRetryTimeout] limits how long it retries. Retries are idempotent because the
 // client chooses the lease ID.
 //
 // If an error matches [ErrOutcomeUnknown], the request may have taken effect. When a call that acquires a lock or a

@@ -21,7 +21,7 @@ type Leadership struct{ *grant }
 //
 // If the leadership is lost, release it and call Campaign again. Package elector does this automatically for programs
 // that check for leadership before each job.
-func (c *Client) Campaign(ctx context.Context, election, value string, o HoldOptions) (*Leadership, error) {
+func (c *Client) Campaign(ctx context.Context, election, value string, o LeaseOptions) (*Leadership, error) {
 	g, err := c.acquire(ctx, KindElection, []string{election}, buildParams("value", value), o, false)
 	if err != nil {
 		return nil, err
@@ -91,14 +91,14 @@ type Holder struct {
 	ExpiresIn time.Duration // time until the lease expires unless it is renewed
 	Metadata  map[string]string
 
-	// Ended is empty for a current holder. Otherwise it is the reason why the grant was revoked: an administrator
+	// EndReason is empty for a current holder. Otherwise it is the reason why the grant was revoked: an administrator
 	// force-released it, and the lock remains unavailable while the former holder stops its work.
-	Ended string
+	EndReason string
 }
 
 func holderFromAPI(h api.Holder) Holder {
 	return Holder{Owner: h.Owner, Token: h.Token, HeldFor: h.HeldFor.Duration(), ExpiresIn: h.ExpiresIn.Duration(),
-		Metadata: h.Metadata, Ended: h.Ended}
+		Metadata: h.Metadata, EndReason: h.EndReason}
 }
 
 func electionStateFromAPI(e *api.Election) *ElectionState {
@@ -106,7 +106,7 @@ func electionStateFromAPI(e *api.Election) *ElectionState {
 	if l := e.Leader; l != nil {
 		s.Value = l.Value
 		s.Leader = &Holder{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor.Duration(),
-			ExpiresIn: l.ExpiresIn.Duration(), Metadata: l.Metadata, Ended: l.Ended}
+			ExpiresIn: l.ExpiresIn.Duration(), Metadata: l.Metadata, EndReason: l.EndReason}
 	}
 	return s
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // winElection wins an election and returns its first stream.
-func (s *fakeSidecar) winElection(c *Client, o HoldOptions) (*Leadership, *fakeRequest) {
+func (s *fakeSidecar) winElection(c *Client, o LeaseOptions) (*Leadership, *fakeRequest) {
 	s.t.Helper()
 	won := make(chan *Leadership, 1)
 	go func() {
@@ -36,7 +36,7 @@ func (c *fakeRequest) sendLeading(token int) {
 func TestCampaign_BlocksUntilElected(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		var positions []int
-		l, stream := s.winElection(s.newClient(), HoldOptions{TTL: 15 * time.Second,
+		l, stream := s.winElection(s.newClient(), LeaseOptions{TTL: 15 * time.Second,
 			OnQueued: func(p int) { positions = append(positions, p) }})
 		if f := stream.form; f.Get("value") != "10.0.0.1:80" || f.Has("wait") {
 			t.Errorf("asked with %v", f)
@@ -56,7 +56,7 @@ func TestCampaign_BlocksUntilElected(t *testing.T) {
 
 func TestCampaign_Resumed_DoesNotResetValue(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		l, stream := s.winElection(s.newClient(), HoldOptions{})
+		l, stream := s.winElection(s.newClient(), LeaseOptions{})
 		done := make(chan error, 1)
 		go func() { done <- l.SetValue(background, "10.0.0.2:80") }()
 		put := s.expect("PUT /v1/elections/scheduler")
@@ -84,7 +84,7 @@ func TestCampaign_Resumed_DoesNotResetValue(t *testing.T) {
 
 func TestSetValue_Empty_IsSent(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		l, _ := s.winElection(s.newClient(), HoldOptions{})
+		l, _ := s.winElection(s.newClient(), LeaseOptions{})
 		go func() { _ = l.SetValue(background, "") }()
 		if put := s.expect("PUT /v1/elections/scheduler"); !put.form.Has("value") {
 			t.Errorf("set with %v", put.form)
@@ -96,14 +96,14 @@ func TestSetValue_Empty_IsSent(t *testing.T) {
 
 func TestSetValue_LeadershipLost_StopsRetrying(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		l, stream := s.winElection(s.newClient(), HoldOptions{})
+		l, stream := s.winElection(s.newClient(), LeaseOptions{})
 		done := make(chan error, 1)
 		go func() { done <- l.SetValue(background, "x") }()
 		s.expect("PUT /v1/elections/scheduler").reject(503, "no_leader")
-		stream.sendLines(`{"event":"lost","reason":"forced","why":"wrong one"}`)
+		stream.sendLines(`{"event":"lost","reason":"force_released","message":"wrong one"}`)
 		err := <-done
 		var lost *LostError
-		if !errors.As(err, &lost) || lost.Why != "wrong one" || lost.Kind != KindElection {
+		if !errors.As(err, &lost) || lost.Message != "wrong one" || lost.Kind != KindElection {
 			t.Errorf("%v", err)
 		}
 		go func() { done <- l.Release(background) }()

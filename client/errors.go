@@ -39,16 +39,16 @@ var (
 	// expires on its own. Test for this error first, because the error also matches the result of the last attempt,
 	// such as [ErrStaleToken], which an earlier attempt of the same call may have caused.
 	ErrOutcomeUnknown = errors.New("the request may have taken effect")
-	// ErrTooMany indicates that the sidecar or its cluster has reached a limit (429).
-	ErrTooMany = errors.New("limit exceeded")
+	// ErrTooManyRequests indicates that the sidecar or its cluster has reached a limit (429).
+	ErrTooManyRequests = errors.New("limit exceeded")
 	// ErrForbidden indicates that the caller is not authorized to make this request, or to make it on this listener
 	// (401, 403).
 	ErrForbidden = errors.New("forbidden")
 	// ErrInvalid indicates that the request is invalid (400, 404, 405, 413, 415, 422) and should not be retried.
 	ErrInvalid = errors.New("invalid request")
-	// ErrNotSidelock indicates that the response does not conform to the sidelock API.
-	ErrNotSidelock = errors.New("response does not conform to the sidelock API")
-	// ErrReleased is the context cause of a [Lock], [Leadership] or [Session] that has been released.
+	// ErrUnexpectedResponse indicates that the response does not conform to the sidelock API.
+	ErrUnexpectedResponse = errors.New("response does not conform to the sidelock API")
+	// ErrReleased is the context cause of a [Lock], [Leadership] or [LockGroup] that has been released.
 	ErrReleased = errors.New("released by its holder")
 )
 
@@ -57,7 +57,7 @@ type Error struct {
 	Code       string        // error code, such as "lock_held"; empty if the response was not from a sidecar
 	Status     int           // HTTP status code, such as 423
 	Reason     string        // why the lease is no longer valid, if applicable; see [LostError]
-	Why        string        // the administrator's message for a forced release, if any
+	Message    string        // the administrator's message for a forced release, if any
 	Detail     string        // human-readable advice
 	Holders    []Holder      // current holders of the lock, without metadata
 	Version    uint64        // current version of the value after a version mismatch; zero if there is no value
@@ -93,8 +93,8 @@ func (e *Error) Error() string {
 		if e.endedAgo > 0 {
 			fmt.Fprintf(&b, " %s ago", e.endedAgo)
 		}
-		if e.Why != "" {
-			fmt.Fprintf(&b, ": %s", e.Why)
+		if e.Message != "" {
+			fmt.Fprintf(&b, ": %s", e.Message)
 		}
 	case e.Detail != "":
 		fmt.Fprintf(&b, ": %s", e.Detail)
@@ -105,20 +105,20 @@ func (e *Error) Error() string {
 // These maps give the sentinel errors that an [*Error] matches.
 var (
 	sentinelByCode = map[string]error{
-		"":                 ErrNotSidelock,
-		api.LockHeld:       ErrHeld,
-		api.WaitTimeout:    ErrHeld,
-		api.RoundDone:      ErrRoundDone,
-		api.RoundFailed:    ErrRoundFailed,
-		api.NotHolder:      ErrLost,
-		api.LeaseEnded:     ErrLost,
-		api.StaleToken:     ErrStaleToken,
-		api.OutcomeUnknown: ErrOutcomeUnknown,
+		"":                     ErrUnexpectedResponse,
+		api.CodeLockHeld:       ErrHeld,
+		api.CodeWaitTimeout:    ErrHeld,
+		api.CodeRoundDone:      ErrRoundDone,
+		api.CodeRoundFailed:    ErrRoundFailed,
+		api.CodeNotHolder:      ErrLost,
+		api.CodeLeaseEnded:     ErrLost,
+		api.CodeStaleToken:     ErrStaleToken,
+		api.CodeOutcomeUnknown: ErrOutcomeUnknown,
 	}
 	sentinelByStatus = map[int]error{
 		400: ErrInvalid, 404: ErrInvalid, 405: ErrInvalid, 413: ErrInvalid, 415: ErrInvalid, 422: ErrInvalid,
 		401: ErrForbidden, 403: ErrForbidden,
-		429: ErrTooMany,
+		429: ErrTooManyRequests,
 		502: ErrUnavailable, 503: ErrUnavailable, 504: ErrUnavailable,
 	}
 )
@@ -135,7 +135,7 @@ func newInvalidError(op, code, detail string) *Error {
 
 // errorFromProblem converts a problem document to an Error. It omits the lease ID, which is a secret.
 func errorFromProblem(op string, p api.Problem) *Error {
-	e := &Error{Code: p.Code, Status: p.Status, Reason: p.Reason, Why: p.Why, Detail: p.Detail, Version: p.Version,
+	e := &Error{Code: p.Code, Status: p.Status, Reason: p.Reason, Message: p.Message, Detail: p.Detail, Version: p.Version,
 		Deleted: p.Deleted, op: op, title: p.Title}
 	if p.EndedAgo != nil {
 		e.endedAgo = p.EndedAgo.Duration()
@@ -148,14 +148,14 @@ func errorFromProblem(op string, p api.Problem) *Error {
 
 // Values of [LostError].Reason that this package depends on.
 const (
-	reasonExpired      = "expired"
-	reasonReleased     = "released"
-	reasonDisconnected = "disconnected"
-	reasonForced       = "forced"
-	reasonDeadline     = "deadline"
+	reasonExpired       = "expired"
+	reasonReleased      = "released"
+	reasonDisconnected  = "disconnected"
+	reasonForceReleased = "force_released"
+	reasonDeadline      = "deadline"
 )
 
-// LostError is the context cause of a [Lock] or [Leadership] that has been lost, and of any [Session] that contains a
+// LostError is the context cause of a [Lock] or [Leadership] that has been lost, and of any [LockGroup] that contains a
 // lost lock. It matches [ErrLost].
 //
 // Reason is one of the following, although newer sidecars may add others:
@@ -166,13 +166,13 @@ const (
 //	released          another caller released it using its lease ID
 //	disconnected      the connection was closed
 //	cluster_replaced  the cluster was replaced by another one
-//	stale_sidecar     the sidecar stopped because its data is an old copy or its cluster was replaced
+//	stale_node     the sidecar stopped because its data is an old copy or its cluster was replaced
 type LostError struct {
-	Kind   Kind
-	Name   string // comma-separated for locks acquired together
-	Token  uint64
-	Reason string
-	Why    string
+	Kind    Kind
+	Name    string // comma-separated for locks acquired together
+	Token   uint64
+	Reason  string
+	Message string
 }
 
 // Error returns a message that describes what was lost and why.
@@ -181,8 +181,8 @@ func (e *LostError) Error() string {
 	switch {
 	case e.Reason == reasonDeadline:
 		return fmt.Sprintf("sidelock: %s is in doubt: no sidecar confirmed the lease before the safe deadline", what)
-	case e.Why != "":
-		return fmt.Sprintf("sidelock: %s is lost: %s: %s", what, e.Reason, e.Why)
+	case e.Message != "":
+		return fmt.Sprintf("sidelock: %s is lost: %s: %s", what, e.Reason, e.Message)
 	}
 	return fmt.Sprintf("sidelock: %s is lost: %s", what, e.Reason)
 }
@@ -251,7 +251,7 @@ var errNoResponse = errors.New("no response received in time")
 
 // unexpectedResponseError returns the error for a response that does not conform to the sidelock API.
 func unexpectedResponseError(op, detail string) error {
-	return fmt.Errorf("sidelock: %s: %w (%s)", op, ErrNotSidelock, detail)
+	return fmt.Errorf("sidelock: %s: %w (%s)", op, ErrUnexpectedResponse, detail)
 }
 
 // markOutcomeUnknown wraps err so that it matches [ErrOutcomeUnknown].

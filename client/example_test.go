@@ -31,7 +31,7 @@ func makeReport(ctx context.Context) {
 	case <-time.After(10 * time.Millisecond): // hard work
 		fmt.Println("the report is made")
 	case <-ctx.Done():
-		fmt.Println("stopped:", context.Cause(ctx))
+		fmt.Println("unavailable:", context.Cause(ctx))
 	}
 }
 
@@ -102,13 +102,13 @@ func ExampleClient_With() {
 }
 
 // This example acquires two locks, one after the other, for work that depends on both.
-func ExampleClient_NewSession() {
+func ExampleClient_NewLockGroup() {
 	ctx := context.Background()
 	c, err := client.New("")
 	if err != nil {
 		log.Fatal(err)
 	}
-	session := c.NewSession(ctx)
+	session := c.NewLockGroup(ctx)
 	defer session.Release(ctx) // releases all its locks
 
 	for _, disk := range []string{"disk-a", "disk-b"} {
@@ -127,7 +127,7 @@ func ExampleClient_Campaign() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	leadership, err := c.Campaign(ctx, "scheduler", "10.0.0.1:8080", client.HoldOptions{Owner: "web-0"})
+	leadership, err := c.Campaign(ctx, "scheduler", "10.0.0.1:8080", client.LeaseOptions{Owner: "web-0"})
 	if err != nil {
 		log.Fatal(err)
 	}

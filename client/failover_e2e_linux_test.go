@@ -16,7 +16,7 @@ import (
 
 // startCentralCluster starts three sidecars on the same port, and returns a client for a host name that resolves to
 // all of them.
-func startCentralCluster(t *testing.T) (*chaos.Group, *Client) {
+func startCentralCluster(t *testing.T) (*chaos.Cluster, *Client) {
 	t.Helper()
 	g := chaos.PlanLinked(t, 3, "--allow-host", "locks.example.com", "--drain-timeout", "1m")
 	_, port, _ := net.SplitHostPort(g.Nodes[0].API)
@@ -40,7 +40,7 @@ func startCentralCluster(t *testing.T) (*chaos.Group, *Client) {
 }
 
 // findHoldingSidecar returns the only sidecar that holds the lock for a client.
-func findHoldingSidecar(g *chaos.Group, name string) (keeper *chaos.Node, err error) {
+func findHoldingSidecar(g *chaos.Cluster, name string) (keeper *chaos.Node, err error) {
 	for _, n := range g.Nodes {
 		if !n.Answers() || !strings.Contains(n.Get("/v1/clients", "prefix", name).Raw, `"state":"held"`) {
 			continue

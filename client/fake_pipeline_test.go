@@ -45,7 +45,7 @@ func (s *fakeSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	s.mu.Unlock()
 	lines := json.NewDecoder(r.Body)
 	for {
-		var l api.PipelineCall
+		var l api.PipelineRequest
 		if lines.Decode(&l) != nil {
 			break
 		}
@@ -60,15 +60,15 @@ func (s *fakeSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (p *fakePipeline) handleRequest(l *api.PipelineCall) {
-	switch l.Do {
-	case "alive":
+func (p *fakePipeline) handleRequest(l *api.PipelineRequest) {
+	switch l.Op {
+	case "keepalive":
 		p.mu.Lock()
-		a := &api.PipelineAlive{ID: l.ID, Status: http.StatusOK, Holds: []api.PipelineValid{}}
+		a := &api.PipelineKeepAlive{ID: l.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
 		now := p.s.now()
 		for _, id := range slices.Sorted(maps.Keys(p.listed)) {
 			if valid := p.listed[id].boot - now.boot; p.requests[id] != nil && valid > 0 {
-				a.Holds = append(a.Holds, api.PipelineValid{Calls: []uint64{id}, ValidFor: api.MillisecondsOf(valid)})
+				a.Holds = append(a.Holds, api.LeaseValidity{RequestIDs: []uint64{id}, ValidFor: api.MillisecondsOf(valid)})
 			}
 		}
 		mute := p.mute || p.s.dropKeepAlives.Load()
@@ -83,7 +83,7 @@ func (p *fakePipeline) handleRequest(l *api.PipelineCall) {
 		return
 	case "cancel":
 		p.mu.Lock()
-		delete(p.requests, l.Call)
+		delete(p.requests, l.RequestID)
 		p.mu.Unlock()
 		p.write(fmt.Sprintf(`{"id":%d,"status":200,"found":true}`, l.ID))
 		return
@@ -94,7 +94,7 @@ func (p *fakePipeline) handleRequest(l *api.PipelineCall) {
 	}
 	req := pipelinecall.ToRequest(l)
 	c := &fakeRequest{s: p.s, arrived: p.s.now(), r: p.r, w: p.w, form: req.Form, query: req.Query, lease: l.Lease,
-		route: req.Method + " " + req.Path, op: l.Do, pipeline: p, id: l.ID, ops: make(chan func())}
+		route: req.Method + " " + req.Path, op: l.Op, pipeline: p, id: l.ID, ops: make(chan func())}
 	p.mu.Lock()
 	p.requests[l.ID] = c
 	p.mu.Unlock()
@@ -169,7 +169,7 @@ func (p *fakePipeline) sendLines(c *fakeRequest, text string) {
 			p.mu.Lock()
 			delete(p.requests, c.id)
 			p.mu.Unlock()
-			p.write(fmt.Sprintf(`{"id":%d,"event":"lost","reason":%q,"why":%q}`, c.id, e.Reason, e.Why))
+			p.write(fmt.Sprintf(`{"id":%d,"event":"lost","reason":%q,"message":%q}`, c.id, e.Reason, e.Message))
 			continue
 		case "jeopardy":
 			p.write(fmt.Sprintf(`{"id":%d,"event":"jeopardy","reason":%q}`, c.id, e.Reason))

@@ -296,7 +296,7 @@ func heldLine(lease string, token, validFor int) string {
 func (c *fakeRequest) sendAlive(validFor int) { c.sendLines(aliveLine(validFor)) }
 
 func aliveLine(validFor int) string {
-	return fmt.Sprintf(`{"event":"alive","valid_for_ms":%d}`, validFor)
+	return fmt.Sprintf(`{"event":"keepalive","valid_for_ms":%d}`, validFor)
 }
 
 func (c *fakeRequest) sendQueued(position int) {

@@ -24,7 +24,7 @@ type grantingSidecar struct {
 	rejected     atomic.Int64 // number of rejected requests
 	holds        atomic.Int64 // number of hold and resume requests
 	stalledUntil atomic.Int64 // nothing is read until this time, in Unix nanoseconds
-	full         atomic.Bool  // reject holds with sidecar_full
+	full         atomic.Bool  // reject holds with too_many_requests
 	ttls         leaseTTLs
 }
 
@@ -45,10 +45,10 @@ func (f *grantingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else {
 		f.rejected.Add(1)
 	}
-	held, running := map[string]api.PipelineValid{}, 0
-	servePipeline(w, r, func(call *api.PipelineCall) any {
+	held, running := map[string]api.LeaseValidity{}, 0
+	servePipeline(w, r, func(call *api.PipelineRequest) any {
 		f.awaitRunning()
-		switch call.Do {
+		switch call.Op {
 		case "hold", "resume":
 			f.holds.Add(1)
 			if f.full.Load() {
@@ -61,12 +61,12 @@ func (f *grantingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				return nil
 			}
 			ttl := f.ttls.lookup(call)
-			held[call.Lease] = api.PipelineValid{Calls: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
+			held[call.Lease] = api.LeaseValidity{RequestIDs: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
 			return grantResponse(call, ttl)
 		case "renew":
 			return grantResponse(call, 15*time.Second)
-		case "alive":
-			return &api.PipelineAlive{ID: call.ID, Status: http.StatusOK, Holds: slices.Collect(maps.Values(held))}
+		case "keepalive":
+			return &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: slices.Collect(maps.Values(held))}
 		}
 		delete(held, call.Lease)
 		return okResponse(call)
@@ -75,7 +75,7 @@ func (f *grantingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // servePipeline serves the requests of a pipeline sequentially, and rejects other HTTP requests. respond returns nil
 // to leave a request without a response.
-func servePipeline(w http.ResponseWriter, r *http.Request, respond func(*api.PipelineCall) any) {
+func servePipeline(w http.ResponseWriter, r *http.Request, respond func(*api.PipelineRequest) any) {
 	if r.URL.Path != "/v1/pipeline" {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
@@ -86,7 +86,7 @@ func servePipeline(w http.ResponseWriter, r *http.Request, respond func(*api.Pip
 	lines, enc := json.NewDecoder(r.Body), json.NewEncoder(w)
 	for {
 		_ = control.Flush()
-		var call api.PipelineCall
+		var call api.PipelineRequest
 		if lines.Decode(&call) != nil {
 			return
 		}
@@ -100,9 +100,9 @@ func servePipeline(w http.ResponseWriter, r *http.Request, respond func(*api.Pip
 type leaseTTLs struct{ sync.Map }
 
 // lookup returns the TTL of a hold request. A resume carries no TTL, so it gets the one recorded for its lease.
-func (m *leaseTTLs) lookup(call *api.PipelineCall) time.Duration {
+func (m *leaseTTLs) lookup(call *api.PipelineRequest) time.Duration {
 	ttl, err := time.ParseDuration(call.TTL)
-	if call.Do == "resume" {
+	if call.Op == "resume" {
 		known, _ := m.Load(call.Lease)
 		ttl, _ = known.(time.Duration)
 	} else if err == nil {
@@ -112,21 +112,21 @@ func (m *leaseTTLs) lookup(call *api.PipelineCall) time.Duration {
 }
 
 // grantResponse returns a response that grants the lock.
-func grantResponse(call *api.PipelineCall, ttl time.Duration) any {
+func grantResponse(call *api.PipelineRequest, ttl time.Duration) any {
 	valid := api.MillisecondsOf(ttl)
 	return &api.PipelineGrant{ID: call.ID, Status: http.StatusCreated,
 		LockGrant: api.LockGrant{Lease: call.Lease, Token: 7, TTL: valid, ValidFor: valid}}
 }
 
-// sidecarFullResponse returns a sidecar_full rejection.
-func sidecarFullResponse(call *api.PipelineCall) any {
+// sidecarFullResponse returns a too_many_requests rejection.
+func sidecarFullResponse(call *api.PipelineRequest) any {
 	return &api.PipelineProblem{ID: call.ID, Status: http.StatusTooManyRequests, RetryAfter: 1,
-		Problem: api.Problem{Code: api.SidecarFull, Title: "Sidecar is full"}}
+		Problem: api.Problem{Code: api.CodeTooManyRequests, Title: "Sidecar is full"}}
 }
 
 // okResponse returns a successful response to a release or cancel.
-func okResponse(call *api.PipelineCall) any {
-	return &api.PipelineCancelled{ID: call.ID, Status: http.StatusOK}
+func okResponse(call *api.PipelineRequest) any {
+	return &api.PipelineCancelResponse{ID: call.ID, Status: http.StatusOK}
 }
 
 // holdMany acquires n locks.

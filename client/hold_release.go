@@ -39,13 +39,13 @@ func (h *hold) handleLost(msg *pipelineMessage) {
 	switch h.phase {
 	case phaseWaiting:
 		h.handleRequestError(nil, errorFromProblem(h.opName(), api.Problem{
-			Status: http.StatusGone, Code: api.LeaseEnded, Title: "queue position lost", Reason: msg.Reason, Why: msg.Why,
+			Status: http.StatusGone, Code: api.CodeLeaseEnded, Title: "queue position lost", Reason: msg.Reason, Message: msg.Message,
 		}))
 		return
 	case phaseHeld:
-		h.markLost(h.lostError(msg.Reason, msg.Why))
+		h.markLost(h.lostError(msg.Reason, msg.Message))
 	}
-	if msg.Reason != reasonForced { // a force-released claim remains until Release
+	if msg.Reason != reasonForceReleased { // a force-released claim remains until Release
 		h.markLeaseGone()
 	}
 }
@@ -53,7 +53,7 @@ func (h *hold) handleLost(msg *pipelineMessage) {
 // markLost cancels the grant's context. The lease may still be valid, and its requests stay open until Release, so
 // that a program that resumes late has time to finish its current step.
 func (h *hold) markLost(lost *LostError) {
-	if lost.Reason != reasonDeadline && lost.Reason != reasonForced {
+	if lost.Reason != reasonDeadline && lost.Reason != reasonForceReleased {
 		h.freed.Store(true)
 	}
 	h.cancel(lost)
@@ -91,7 +91,7 @@ func (h *hold) cancelAcquire(ctx context.Context) {
 	case last != nil:
 	case h.position > 0:
 		last = errorFromProblem(h.request.op, api.Problem{
-			Status: http.StatusLocked, Code: api.WaitTimeout, Title: "held by another client", Retryable: true,
+			Status: http.StatusLocked, Code: api.CodeWaitTimeout, Title: "held by another client", Retryable: true,
 			Detail: fmt.Sprintf("request was queued at position %d", h.position),
 		})
 	default:
@@ -192,7 +192,7 @@ func (h *hold) finish() {
 // only a minute. The hold then re-enters the queue after [requeueBackoff].
 func isWaitTimeout(err error) bool {
 	apiErr, ok := errors.AsType[*Error](err)
-	return ok && api.WaitTimeout == cmp.Or(apiErr.Reason, apiErr.Code)
+	return ok && api.CodeWaitTimeout == cmp.Or(apiErr.Reason, apiErr.Code)
 }
 
 // isExplicitRelease reports whether err means that another caller released the lease using its ID.

@@ -23,11 +23,11 @@ type LockOptions struct {
 	Limit int
 
 	// Round identifies one scheduled run of a recurring job, such as "2026-12-22". The lock is granted for a round
-	// only until that round is done (see [Lock.ReleaseExit]). After that, calls fail with [ErrRoundDone], including
+	// only until that round is done (see [Lock.ReleaseWithExitCode]). After that, calls fail with [ErrRoundDone], including
 	// those that are already waiting. The cluster retains the last 16 rounds of a lock for 400 days.
-	Round    string
-	Attempts int           // maximum number of runs of the round; zero means 1
-	Next     time.Duration // time until the next round is due; used only for display and alerts
+	Round       string
+	MaxAttempts int           // maximum number of runs of the round; zero means 1
+	NextRunIn   time.Duration // time until the next round is due; used only for display and alerts
 
 	// TTL is how long the lock remains held after the holder's machine fails. It must be between 1 s and 24 h; zero
 	// means 15 s. The sidecar renews the lock for as long as the program is running, even if it hangs, so TTL does
@@ -49,8 +49,8 @@ type LockOptions struct {
 	OnJeopardy func(validFor time.Duration, reason string)
 }
 
-// HoldOptions configures [Client.LockAll] and [Client.Campaign]. Each field has the same meaning as in [LockOptions].
-type HoldOptions struct {
+// LeaseOptions configures [Client.LockAll] and [Client.Campaign]. Each field has the same meaning as in [LockOptions].
+type LeaseOptions struct {
 	TTL        time.Duration // zero means 15 s
 	Grace      time.Duration // zero means 2% of the TTL, but at least 50 ms
 	Owner      string        // defaults to the client's owner
@@ -60,39 +60,39 @@ type HoldOptions struct {
 }
 
 // params returns the options as HTTP API parameters. owner is used if o.Owner is empty.
-func (o *HoldOptions) params(owner string) url.Values {
+func (o *LeaseOptions) params(owner string) url.Values {
 	return buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata)
 }
 
-// split returns the options that are shared with [HoldOptions], and the remaining ones as HTTP API parameters.
-func (o *LockOptions) split() (HoldOptions, url.Values) {
-	form := buildParams("limit", o.Limit, "round", o.Round, "attempts", o.Attempts, "next", o.Next)
+// split returns the options that are shared with [LeaseOptions], and the remaining ones as HTTP API parameters.
+func (o *LockOptions) split() (LeaseOptions, url.Values) {
+	form := buildParams("limit", o.Limit, "round", o.Round, "max_attempts", o.MaxAttempts, "next_run_in", o.NextRunIn)
 	if o.Limit == NoLimit {
 		form.Del("limit")
 		form.Set("mode", "shared")
 	}
-	return HoldOptions{TTL: o.TTL, Grace: o.Grace, Owner: o.Owner, Metadata: o.Metadata, OnQueued: o.OnQueued,
+	return LeaseOptions{TTL: o.TTL, Grace: o.Grace, Owner: o.Owner, Metadata: o.Metadata, OnQueued: o.OnQueued,
 		OnJeopardy: o.OnJeopardy}, form
 }
 
-// defaultGrace returns the grace period to use when [HoldOptions].Grace is zero.
+// defaultGrace returns the grace period to use when [LeaseOptions].Grace is zero.
 func defaultGrace(ttl time.Duration) time.Duration { return max(50*time.Millisecond, ttl/50) }
 
 // Lock is a held lock. It is renewed automatically until [Lock.Release] is called. It is safe for concurrent use by
 // multiple goroutines.
 type Lock struct{ *grant }
 
-// ReleaseUnused is like Release, but does not count this run against the round's attempts. Call it if the work never
+// ReleaseNotStarted is like Release, but does not count this run against the round's attempts. Call it if the work never
 // started, for example because a program could not be executed.
-func (l *Lock) ReleaseUnused(ctx context.Context) error {
-	return l.releaseWithParams(ctx, unusedParams)
+func (l *Lock) ReleaseNotStarted(ctx context.Context) error {
+	return l.releaseWithParams(ctx, notStartedParams)
 }
 
-// ReleaseExit is like Release, but also records the result of the round: code 0 marks it as done, and 1 to 255 as
-// failed. A round that is released with Release counts as lost. During an outage, ReleaseExit waits for the cluster
+// ReleaseWithExitCode is like Release, but also records the result of the round: code 0 marks it as done, and 1 to 255 as
+// failed. A round that is released with Release counts as lost. During an outage, ReleaseWithExitCode waits for the cluster
 // until ctx is done, for at most an hour, unless the lock has already been lost.
-func (l *Lock) ReleaseExit(ctx context.Context, code uint8) error {
-	return l.releaseWithParams(ctx, url.Values{"exit": {strconv.Itoa(int(code))}})
+func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
+	return l.releaseWithParams(ctx, url.Values{"exit_code": {strconv.Itoa(int(code))}})
 }
 
 // Lock acquires the named lock, waiting in the queue if necessary. ctx bounds only the wait; canceling it has no
@@ -104,7 +104,7 @@ func (l *Lock) ReleaseExit(ctx context.Context, code uint8) error {
 // unavailable to others so that the work has time to stop.
 //
 // Lock.Context inherits the values of ctx but not its cancellation, such as on a shutdown signal. If the work must
-// also stop when ctx is done, use [Client.With] or acquire the lock through [Client.NewSession].
+// also stop when ctx is done, use [Client.With] or acquire the lock through [Client.NewLockGroup].
 //
 // If a program never calls Release, other clients wait for as long as it runs; [Client.With] releases the lock
 // automatically. When the program exits or crashes, a sidecar on the same machine releases the lock immediately. When
@@ -114,14 +114,14 @@ func (c *Client) Lock(ctx context.Context, name string, o LockOptions) (*Lock, e
 }
 
 // TryLock is like [Client.Lock] but does not wait. If the lock is held, it immediately returns an [*Error] that
-// matches [ErrHeld] and lists the holders. If no sidecar responds, it retries for up to 10 s (see [WithRetryFor]).
+// matches [ErrHeld] and lists the holders. If no sidecar responds, it retries for up to 10 s (see [WithRetryTimeout]).
 func (c *Client) TryLock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
 	return c.lock(ctx, name, o, true)
 }
 
 func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	if msg := checkDurationUnit("Next", o.Next); msg != "" {
-		return nil, newInvalidError("acquire lock "+name, api.InvalidRound, msg)
+	if msg := checkDurationUnit("Next", o.NextRunIn); msg != "" {
+		return nil, newInvalidError("acquire lock "+name, api.CodeInvalidRound, msg)
 	}
 	options, form := o.split()
 	return asLock(c.acquire(ctx, KindLock, []string{name}, form, options, noWait))
@@ -154,13 +154,13 @@ func (c *Client) With(
 // together. After each minute of waiting, the call leaves the queues for a second so that it does not block other
 // clients from the locks that are free. As a result, if the wait for one of the locks always exceeds a minute, the
 // call blocks until ctx is done.
-func (c *Client) LockAll(ctx context.Context, names []string, o HoldOptions) (*Lock, error) {
+func (c *Client) LockAll(ctx context.Context, names []string, o LeaseOptions) (*Lock, error) {
 	return asLock(c.acquire(ctx, KindLock, names, url.Values{}, o, false))
 }
 
 // TryLockAll is like [Client.LockAll] but does not wait. If any of the locks is held, it returns [ErrHeld]
 // immediately.
-func (c *Client) TryLockAll(ctx context.Context, names []string, o HoldOptions) (*Lock, error) {
+func (c *Client) TryLockAll(ctx context.Context, names []string, o LeaseOptions) (*Lock, error) {
 	return asLock(c.acquire(ctx, KindLock, names, url.Values{}, o, true))
 }
 
@@ -173,14 +173,14 @@ func asLock(g *grant, err error) (*Lock, error) {
 
 // validate returns an error if a duration appears to be missing its unit, or if the grace period leaves too little
 // time for renewals.
-func (o *HoldOptions) validate(call string) error {
+func (o *LeaseOptions) validate(call string) error {
 	ttl := cmp.Or(o.TTL, defaultTTL)
 	msg := cmp.Or(checkDurationUnit("TTL", o.TTL), checkDurationUnit("Grace", o.Grace))
 	if msg == "" && (o.Grace < 0 || o.Grace > ttl/2) {
 		msg = fmt.Sprintf("Grace must be between 0 and half of the TTL (the TTL is %s)", ttl)
 	}
 	if msg != "" {
-		return newInvalidError(call, api.InvalidTTL, msg)
+		return newInvalidError(call, api.CodeInvalidTTL, msg)
 	}
 	return nil
 }

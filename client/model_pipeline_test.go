@@ -16,7 +16,7 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	status := m.status
 	m.mu.Unlock()
 	if refused {
-		writeProblem(w, &api.Problem{Status: status, Code: "sidecar_full", Title: "x"})
+		writeProblem(w, &api.Problem{Status: status, Code: "too_many_requests", Title: "x"})
 		return
 	}
 	control := http.NewResponseController(w)
@@ -33,7 +33,7 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	defer func() { m.debug("%v pipeline ends: %v", m.now(), r.Context().Err()) }()
 	_ = control.Flush()
 	for lines := json.NewDecoder(r.Body); ; {
-		var call api.PipelineCall
+		var call api.PipelineRequest
 		if lines.Decode(&call) != nil {
 			return
 		}
@@ -50,16 +50,16 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 		var resp any
 		var lost []any
 		problem := func(p *api.Problem) { resp = &api.PipelineProblem{ID: call.ID, Status: p.Status, Problem: *p} }
-		switch call.Do {
+		switch call.Op {
 		case "hold", "resume", "renew":
 			ttl, _ := time.ParseDuration(call.TTL)
 			m.attempts++
-			if call.Do != "renew" && time.Now().Before(m.fullUntil) {
-				problem(&api.Problem{Status: 429, Code: api.SidecarFull, Title: "x"})
+			if call.Op != "renew" && time.Now().Before(m.fullUntil) {
+				problem(&api.Problem{Status: 429, Code: api.CodeTooManyRequests, Title: "x"})
 				break
 			}
 			l, p := m.hold(call.Lease, call.Name, ttl)
-			if p != nil && p.Status == 423 && call.Do == "hold" && call.Wait != "0s" {
+			if p != nil && p.Status == 423 && call.Op == "hold" && call.Wait != "0s" {
 				c.waits[call.ID] = true
 				resp = &api.PipelineEvent{ID: call.ID, Event: "queued", Position: 1}
 				attempt := m.attempts
@@ -70,7 +70,7 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 				problem(p)
 				break
 			}
-			if call.Do != "renew" {
+			if call.Op != "renew" {
 				c.attachHold(l, call.Lease, call.ID, m.attempts)
 			}
 			resp = &api.PipelineGrant{ID: call.ID, Status: 200, LockGrant: l.grant(call.Lease, l.until-m.now())}
@@ -79,18 +79,18 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 				problem(p)
 				break
 			}
-			resp = &api.PipelineReleased{ID: call.ID, Status: 200,
-				Released: api.Released{Name: call.Name, State: "released"}}
+			resp = &api.PipelineReleaseResponse{ID: call.ID, Status: 200,
+				ReleaseResponse: api.ReleaseResponse{Name: call.Name, State: "released"}}
 		case "cancel":
-			delete(c.waits, call.Call)
+			delete(c.waits, call.RequestID)
 			for lease, h := range c.holds {
-				if h.id == call.Call {
+				if h.id == call.RequestID {
 					m.detachHold(c, lease)
 				}
 			}
-			resp = &api.PipelineCancelled{ID: call.ID, Status: 200}
-		case "alive":
-			a := &api.PipelineAlive{ID: call.ID, Status: 200, Holds: []api.PipelineValid{}}
+			resp = &api.PipelineCancelResponse{ID: call.ID, Status: 200}
+		case "keepalive":
+			a := &api.PipelineKeepAlive{ID: call.ID, Status: 200, Holds: []api.LeaseValidity{}}
 			for lease, h := range c.holds {
 				l := m.leases[lease]
 				if m.expireIfDue(l); l.endReason != "" {
@@ -98,7 +98,7 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 					delete(c.holds, lease)
 				} else if !h.listed {
 					h.listed = true
-					a.Holds = append(a.Holds, api.PipelineValid{Calls: []uint64{h.id},
+					a.Holds = append(a.Holds, api.LeaseValidity{RequestIDs: []uint64{h.id},
 						ValidFor: api.MillisecondsOf(l.until - m.now())})
 				}
 			}
@@ -132,7 +132,7 @@ func (c *modelConn) send(line any) {
 }
 
 // grantWhenFree grants a lock to a queued request once the lock is free.
-func (m *modelSidecar) grantWhenFree(c *modelConn, call *api.PipelineCall, ttl time.Duration, attempt uint64) {
+func (m *modelSidecar) grantWhenFree(c *modelConn, call *api.PipelineRequest, ttl time.Duration, attempt uint64) {
 	for {
 		time.Sleep(20 * time.Millisecond)
 		m.mu.Lock()

@@ -119,14 +119,14 @@ func (m *modelSidecar) expireIfDue(l *modelLease) {
 func (m *modelSidecar) hold(lease, name string, ttl time.Duration) (*modelLease, *api.Problem) {
 	if l := m.leases[lease]; l != nil {
 		if m.expireIfDue(l); l.endReason != "" {
-			return nil, &api.Problem{Status: 410, Code: api.LeaseEnded, Title: "x", Reason: l.endReason}
+			return nil, &api.Problem{Status: 410, Code: api.CodeLeaseEnded, Title: "x", Reason: l.endReason}
 		}
 		l.until, l.renews = m.now()+l.ttl, m.now()+l.ttl/3
 		return l, nil
 	}
 	if other := m.leases[m.holders[name]]; other != nil {
 		if m.expireIfDue(other); other.endReason == "" {
-			return nil, &api.Problem{Status: 423, Code: api.LockHeld, Title: "x"}
+			return nil, &api.Problem{Status: 423, Code: api.CodeLockHeld, Title: "x"}
 		}
 	}
 	m.token++
@@ -138,10 +138,10 @@ func (m *modelSidecar) hold(lease, name string, ttl time.Duration) (*modelLease,
 func (m *modelSidecar) release(lease string) *api.Problem {
 	l := m.leases[lease]
 	if l == nil {
-		return &api.Problem{Status: 409, Code: api.NotHolder, Title: "x"}
+		return &api.Problem{Status: 409, Code: api.CodeNotHolder, Title: "x"}
 	}
 	if m.expireIfDue(l); l.endReason != "" && l.endReason != "released" {
-		return &api.Problem{Status: 410, Code: api.LeaseEnded, Title: "x", Reason: l.endReason}
+		return &api.Problem{Status: 410, Code: api.CodeLeaseEnded, Title: "x", Reason: l.endReason}
 	}
 	l.endReason = "released"
 	for c := range m.conns {
@@ -219,7 +219,7 @@ func (m *modelSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.mu.Lock()
 		l, p := m.leases[lease], (*api.Problem)(nil)
 		if l == nil {
-			p = &api.Problem{Status: 409, Code: api.NotHolder, Title: "x"}
+			p = &api.Problem{Status: 409, Code: api.CodeNotHolder, Title: "x"}
 		} else {
 			l, p = m.hold(lease, name, 0)
 		}

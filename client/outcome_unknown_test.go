@@ -12,7 +12,7 @@ import (
 )
 
 func callDelete(ctx context.Context, c *Client) error {
-	return c.Call(ctx, http.MethodDelete, "/v1/cluster/members/n_1", nil, new(api.Removed))
+	return c.Do(ctx, http.MethodDelete, "/v1/cluster/members/n_1", nil, new(api.RemoveMemberResponse))
 }
 
 // The last attempt was rejected and had no effect, but the first may have been applied and its response lost.
@@ -20,7 +20,7 @@ func TestRetry_EarlierAttemptInterrupted_OutcomeIsUnknown(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		done := make(chan error, 1)
 		go func() {
-			done <- callDelete(background, s.newClient(WithRetryFor(time.Second)))
+			done <- callDelete(background, s.newClient(WithRetryTimeout(time.Second)))
 		}()
 		s.expect("DELETE /v1/cluster/members/n_1").abort()
 		for {
@@ -63,7 +63,7 @@ func TestOutcomeUnknown_OnlyIfRequestWasSent(t *testing.T) {
 				ctx, cancel := context.WithCancel(background)
 				defer cancel()
 				done := make(chan error, 1)
-				go func() { done <- tc.ask(ctx, s.newClient(WithRetryFor(0))) }()
+				go func() { done <- tc.ask(ctx, s.newClient(WithRetryTimeout(0))) }()
 				tc.meets(s, cancel)
 				if err := <-done; err == nil || errors.Is(err, ErrOutcomeUnknown) != tc.unknown {
 					t.Errorf("%v", err)
@@ -121,8 +121,8 @@ func TestLock_CanceledWithGrantInFlight_ReleasesAsUnused(t *testing.T) {
 			}
 			cancel()
 			del := s.expect("DELETE /v1/locks/nightly")
-			if del.lease != c.lease || del.query.Get("unused") != "true" {
-				t.Errorf("%s: release query = %v, want the same lease and unused=true", name, del.query)
+			if del.lease != c.lease || del.query.Get("not_started") != "true" {
+				t.Errorf("%s: release query = %v, want the same lease and not_started=true", name, del.query)
 			}
 			synctest.Wait()
 			select {

@@ -48,7 +48,7 @@ type pipeline struct {
 type pipelineRequest struct {
 	p          *pipeline
 	id         uint64
-	payload    api.PipelineCall
+	payload    api.PipelineRequest
 	priority   sendPriority
 	hold       *hold                  // nil if onResponse is set
 	onResponse func(*pipelineMessage) // called with connManager.mu held; gets nil if the pipeline closes first
@@ -83,7 +83,7 @@ type pipelineMessage struct {
 	TTL      api.Milliseconds    `json:"ttl_ms"`
 	ValidFor api.Milliseconds    `json:"valid_for_ms"`
 	Position int                 `json:"position"`
-	Holds    []api.PipelineValid `json:"holds"`
+	Holds    []api.LeaseValidity `json:"holds"`
 	Draining bool                `json:"draining"`
 
 	sentAt instant // when the corresponding request was sent
@@ -182,7 +182,7 @@ func (p *pipeline) enqueue(req *pipelineRequest) *pipelineRequest {
 func (p *pipeline) sendKeepAlive() {
 	p.pendingKeepAlives++
 	p.keepAliveSentAt = p.conns.c.now()
-	p.enqueue(&pipelineRequest{payload: api.PipelineCall{Do: "alive"}, onResponse: func(msg *pipelineMessage) { p.conns.handleKeepAlive(p, msg) }})
+	p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "keepalive"}, onResponse: func(msg *pipelineMessage) { p.conns.handleKeepAlive(p, msg) }})
 }
 
 // releaseSlot frees the in-flight slot of req, if it has one. The caller must hold connManager.mu.
@@ -217,7 +217,7 @@ func (p *pipeline) removeRequest(req *pipelineRequest) {
 // connManager.mu.
 func (p *pipeline) cancelRequest(req *pipelineRequest) {
 	if p.requests[req.id] == req && req.written && !p.unary {
-		p.enqueue(&pipelineRequest{payload: api.PipelineCall{Do: "cancel", Call: req.id}, onResponse: func(*pipelineMessage) {}})
+		p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "cancel", RequestID: req.id}, onResponse: func(*pipelineMessage) {}})
 	}
 	p.removeRequest(req)
 }
@@ -285,11 +285,11 @@ func (p *pipeline) roundTrip(ctx context.Context, r *request) error {
 }
 
 // pipelinePayload converts r to its pipeline representation.
-func (r *request) pipelinePayload() api.PipelineCall {
-	payload := api.PipelineCall{Do: r.pipelineOp, Lease: r.lease, Owner: r.form.Get("owner"), TTL: r.form.Get("ttl"),
-		Wait: r.form.Get("wait"), Mode: r.form.Get("mode"), Round: r.form.Get("round"), Next: r.form.Get("next"),
-		Unused: r.query.Has("unused"),
-		Value:  r.form.Get("value")}
+func (r *request) pipelinePayload() api.PipelineRequest {
+	payload := api.PipelineRequest{Op: r.pipelineOp, Lease: r.lease, Owner: r.form.Get("owner"), TTL: r.form.Get("ttl"),
+		Wait: r.form.Get("wait"), Mode: r.form.Get("mode"), Round: r.form.Get("round"), NextRunIn: r.form.Get("next_run_in"),
+		NotStarted: r.query.Has("not_started"),
+		Value:      r.form.Get("value")}
 	if names := r.form.Get("names"); names != "" {
 		payload.Names = strings.Split(names, ",")
 	} else {
@@ -299,9 +299,9 @@ func (r *request) pipelinePayload() api.PipelineCall {
 		payload.Kind = string(r.kind)
 	}
 	payload.Limit, _ = strconv.Atoi(r.form.Get("limit"))
-	payload.Attempts, _ = strconv.Atoi(r.form.Get("attempts"))
-	if exit, err := strconv.Atoi(r.query.Get("exit")); err == nil {
-		payload.Exit = &exit
+	payload.MaxAttempts, _ = strconv.Atoi(r.form.Get("max_attempts"))
+	if exit, err := strconv.Atoi(r.query.Get("exit_code")); err == nil {
+		payload.ExitCode = &exit
 	}
 	payload.Token, _ = strconv.ParseUint(r.query.Get("token"), 10, 64)
 	for name, values := range r.form {

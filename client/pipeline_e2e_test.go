@@ -56,14 +56,14 @@ func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 		}
 		return nil
 	})
-	if streams, kept := readMetric(t, n, "sidelock_streams"), readMetric(t, n, "sidelock_pipeline_calls_held"); streams != "1" ||
+	if streams, kept := readMetric(t, n, "sidelock_streams"), readMetric(t, n, "sidelock_pipeline_locks_held"); streams != "1" ||
 		kept != fmt.Sprint(locks) {
 		t.Errorf("%s streams, %s locks", streams, kept)
 	}
 	for _, l := range held {
 		mustRelease(t, l)
 	}
-	if kept := readMetric(t, n, "sidelock_pipeline_calls_held"); kept != "0" {
+	if kept := readMetric(t, n, "sidelock_pipeline_locks_held"); kept != "0" {
 		t.Errorf("%s locks are left", kept)
 	}
 }
@@ -125,7 +125,7 @@ func TestLock_ProcessPausedBeyondTTL_StaysHeld(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	why := ""
 	for range 3 {
-		if why = stopBeyondTTL(t, n); strings.Contains(why, "forced: a test") {
+		if why = stopBeyondTTL(t, n); strings.Contains(why, "force_released: a test") {
 			return
 		}
 	}
@@ -146,7 +146,7 @@ func stopBeyondTTL(t *testing.T, n *chaos.Node) string {
 		t.Fatal(err)
 	}
 	for _, h := range l.Holders {
-		if a := n.Admin("DELETE", fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token), "reason", "a test"); a.Status != 200 {
+		if a := n.Admin("DELETE", fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token), "message", "a test"); a.Status != 200 {
 			t.Fatalf("%+v", a)
 		}
 	}
@@ -177,7 +177,7 @@ func TestLock_HalfDuplexProxy_IsRenewed(t *testing.T) {
 	defer c.Close()
 	for range 2 {
 		l := mustHold(t, c, "nightly", LockOptions{})
-		if kept := readMetric(t, n, "sidelock_pipeline_calls_held"); kept != "0" {
+		if kept := readMetric(t, n, "sidelock_pipeline_locks_held"); kept != "0" {
 			t.Error("the lock is held through the pipeline")
 		}
 		mustRelease(t, l)

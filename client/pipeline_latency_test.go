@@ -13,8 +13,8 @@ func TestLock_SlowPipelineResponse_DeadlineCountsFromRequest(t *testing.T) {
 	t.Parallel()
 	const ttl, late = 10 * time.Second, 500 * time.Millisecond
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		servePipeline(w, r, func(call *api.PipelineCall) any {
-			if call.Do != "hold" {
+		servePipeline(w, r, func(call *api.PipelineRequest) any {
+			if call.Op != "hold" {
 				return okResponse(call)
 			}
 			<-time.After(late)

@@ -18,9 +18,9 @@ func TestLock_JeopardyOnPipeline_StaysHeldUntilDeadline(t *testing.T) {
 		s.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var granted time.Time
 			var id uint64
-			servePipeline(w, r, func(call *api.PipelineCall) any {
+			servePipeline(w, r, func(call *api.PipelineRequest) any {
 				switch {
-				case call.Do == "hold":
+				case call.Op == "hold":
 					granted, id = time.Now(), call.ID
 					return grantResponse(call, 20*time.Second)
 				case id != 0 && time.Since(granted) > 10*time.Second:

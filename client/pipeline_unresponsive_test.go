@@ -50,11 +50,11 @@ func (f *renewingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		listed time.Time
 	}
 	held := map[string]*kept{}
-	servePipeline(w, r, func(call *api.PipelineCall) any {
+	servePipeline(w, r, func(call *api.PipelineRequest) any {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if first && !f.deadFrom.IsZero() && !time.Now().Before(f.deadFrom) {
-			if call.Do == "resume" {
+			if call.Op == "resume" {
 				f.deadResumes.Add(1)
 			}
 			return nil
@@ -62,7 +62,7 @@ func (f *renewingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if f.garbage.Swap(false) {
 			_, _ = io.WriteString(w, "nonsense\n")
 		}
-		switch call.Do {
+		switch call.Op {
 		case "hold", "resume":
 			if call.Owner == "queued" {
 				return &api.PipelineEvent{ID: call.ID, Event: "queued", Position: 1}
@@ -73,14 +73,14 @@ func (f *renewingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 			held[call.Lease] = &kept{id: call.ID, ttl: ttl, listed: time.Now()}
 			return grantResponse(call, ttl)
-		case "alive":
-			answer := &api.PipelineAlive{ID: call.ID, Status: http.StatusOK, Holds: []api.PipelineValid{}}
+		case "keepalive":
+			answer := &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
 			for lease, k := range held {
 				every := k.ttl / 3
 				renewed := f.granted[lease].Add(time.Since(f.granted[lease]) / every * every)
 				if renewed.After(k.listed) {
 					k.listed = renewed
-					answer.Holds = append(answer.Holds, api.PipelineValid{Calls: []uint64{k.id},
+					answer.Holds = append(answer.Holds, api.LeaseValidity{RequestIDs: []uint64{k.id},
 						ValidFor: api.MillisecondsOf(k.ttl - time.Since(renewed))})
 				}
 			}

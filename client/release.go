@@ -10,20 +10,20 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// unusedParams marks a release as one under which no work ran, so that its round may run again.
-var unusedParams = url.Values{"unused": {"true"}}
+// notStartedParams marks a release as one under which no work ran, so that its round may run again.
+var notStartedParams = url.Values{"not_started": {"true"}}
 
 // sendRelease releases a resource, retrying until ctx is done. query describes the outcome of the work, as in
-// [unusedParams].
+// [notStartedParams].
 func (c *Client) sendRelease(ctx context.Context, kind Kind, name, lease string, query url.Values) error {
 	r := newRequest("release", http.MethodDelete, kind, name)
 	r.lease, r.query, r.pipelineOp = lease, query, "release"
 	r.timeout = releaseTimeout / 2 // leave time to try another connection if this one is dead
-	err := c.do(ctx, &r, new(api.Released), forever)
+	err := c.do(ctx, &r, new(api.ReleaseResponse), forever)
 	if !errors.Is(err, ErrUnavailable) {
 		c.releaseTimedOutAt.Store(nil)
 	}
-	if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.LeaseEnded &&
+	if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.CodeLeaseEnded &&
 		(apiErr.Reason == reasonReleased || apiErr.Reason == reasonDisconnected) {
 		return nil // already released by an earlier attempt or a closed stream
 	}
@@ -112,6 +112,6 @@ func (c *Client) abandon(kind Kind, name, lease string, ttl time.Duration) {
 	ctx, cancel := backgroundReleaseContext(ttl)
 	defer cancel()
 	c.retryRelease(ctx, ttl, func(ctx context.Context, c *Client) error {
-		return c.sendRelease(ctx, kind, name, lease, unusedParams)
+		return c.sendRelease(ctx, kind, name, lease, notStartedParams)
 	})
 }

@@ -41,7 +41,7 @@ const freeLockJSON = `{"name":"nightly","state":"free","limit":null,"holders":[]
 // getLock reads the state of a lock, as package admin does.
 func getLock(ctx context.Context, c *Client, name string) (*api.Lock, error) {
 	l := new(api.Lock)
-	return l, c.Call(ctx, http.MethodGet, "/v1/locks/"+name, nil, l)
+	return l, c.Do(ctx, http.MethodGet, "/v1/locks/"+name, nil, l)
 }
 
 func TestGetElection_Leader_HasValue(t *testing.T) {
@@ -61,7 +61,7 @@ func TestCall_LeaseParameter_IsNotInURL(t *testing.T) {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			parameters := url.Values{"lease": {"secret"}, "token": {"7"}}
 			got, c := runWithResponse(s, method+" /v1/locks/nightly", `{"a": 1}`, func() (raw json.RawMessage, err error) {
-				err = s.newClient().Call(background, method, "/v1/locks/nightly", parameters, &raw)
+				err = s.newClient().Do(background, method, "/v1/locks/nightly", parameters, &raw)
 				return raw, err
 			})
 			if c.lease != "secret" || c.query.Has("lease") || c.query.Has("token") != inQuery || c.form.Has("token") == inQuery ||
@@ -78,7 +78,7 @@ func TestCall_LeaseParameter_IsNotInURL(t *testing.T) {
 func TestCall_PathWithQuery_IsRejected(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		for _, path := range []string{"v1", "/v1?x", "/v1#x", ""} {
-			if err := s.newClient().Call(background, http.MethodGet, path, nil, new(any)); !errors.Is(err, ErrInvalid) {
+			if err := s.newClient().Do(background, http.MethodGet, path, nil, new(any)); !errors.Is(err, ErrInvalid) {
 				t.Errorf("%q: %v", path, err)
 			}
 		}
@@ -94,7 +94,7 @@ func (w chanWriter) Write(b []byte) (int, error) { w <- string(b); return len(b)
 func TestCall_Writer_GetsStreamAsItArrives(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		got, done := make(chanWriter, 1), make(chan error, 1)
-		go func() { done <- s.newClient().Call(background, http.MethodGet, "/v1/events", nil, got) }()
+		go func() { done <- s.newClient().Do(background, http.MethodGet, "/v1/events", nil, got) }()
 		s.expect("GET /v1/events").reject(503, "no_leader")
 		stream := s.expect("GET /v1/events")
 		for _, line := range []string{"1\n", "2\n"} {
@@ -118,7 +118,7 @@ func TestResponse_MissingFields_IsRejected(t *testing.T) {
 			done := make(chan error, 1)
 			go func() { _, err := getLock(background, s.newClient(), "nightly"); done <- err }()
 			s.expect("GET /v1/locks/nightly").respond(200, answer)
-			if err := <-done; !errors.Is(err, ErrNotSidelock) {
+			if err := <-done; !errors.Is(err, ErrUnexpectedResponse) {
 				t.Errorf("%s: %v", answer, err)
 			}
 			s.expectNoRequest()
@@ -131,7 +131,7 @@ func TestResponse_WrongContentType_IsRejected(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { _, err := getLock(background, s.newClient(), "nightly"); done <- err }()
 		s.expect("GET /v1/locks/nightly").respond(200, freeLockJSON, "Content-Type", "text/html")
-		if err := <-done; !errors.Is(err, ErrNotSidelock) {
+		if err := <-done; !errors.Is(err, ErrUnexpectedResponse) {
 			t.Errorf("%v", err)
 		}
 	})

@@ -83,16 +83,16 @@ func TestResume_ManyLocks_NearestDeadlineFirst(t *testing.T) {
 					short = append(short, mustHold(t, c, fmt.Sprint("short-", i), LockOptions{TTL: 5 * time.Second}))
 				}
 				s.server.Handler = untilTestDone(s, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					held := map[string]api.PipelineValid{}
-					servePipeline(w, r, func(call *api.PipelineCall) any {
-						switch call.Do {
+					held := map[string]api.LeaseValidity{}
+					servePipeline(w, r, func(call *api.PipelineRequest) any {
+						switch call.Op {
 						case "hold", "resume":
 							time.Sleep(2 * time.Millisecond)
 							ttl := f.ttls.lookup(call)
-							held[call.Lease] = api.PipelineValid{Calls: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
+							held[call.Lease] = api.LeaseValidity{RequestIDs: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
 							return grantResponse(call, ttl)
-						case "alive":
-							a := &api.PipelineAlive{ID: call.ID, Status: http.StatusOK, Holds: []api.PipelineValid{}}
+						case "keepalive":
+							a := &api.PipelineKeepAlive{ID: call.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
 							for _, one := range held {
 								a.Holds = append(a.Holds, one)
 							}

@@ -42,7 +42,7 @@ func TestRetry_NoResponse_IsIdempotent(t *testing.T) {
 		done := make(chan error, 1)
 		go func() {
 			parameters := url.Values{"lease": {newLeaseID()}}
-			done <- s.newClient().Call(background, http.MethodPost, "/v1/leases", parameters, new(api.LeaseGrant))
+			done <- s.newClient().Do(background, http.MethodPost, "/v1/leases", parameters, new(api.LeaseGrant))
 		}()
 		first := s.expect("POST /v1/leases")
 		first.abort()
@@ -117,7 +117,7 @@ func TestRetry_ContextDone_ReturnsImmediately(t *testing.T) {
 
 func TestRetry_SidecarHangs_Retries(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		r := startRead(background, s.newClient(WithRetryFor(time.Minute)))
+		r := startRead(background, s.newClient(WithRetryTimeout(time.Minute)))
 		began := time.Now()
 		hung := s.expect("GET /v1/locks/nightly")
 		again := s.expect("GET /v1/locks/nightly")

@@ -54,9 +54,9 @@ func (m *modelSidecar) injectFault(c *Client) {
 }
 
 var (
-	searchRounds = flag.Int("search", 1, "rounds of TestLock_RandomFaults_HeldMeansHeld")
-	searchSeed   = flag.Int("search-seed", 1, "the seed of its first round")
-	searchLog    = flag.Bool("search-log", false, "log its faults")
+	searchRounds = flag.Int("simulate", 1, "rounds of TestLock_RandomFaults_HeldMeansHeld")
+	searchSeed   = flag.Int("simulate-seed", 1, "the seed of its first round")
+	searchLog    = flag.Bool("simulate-log", false, "log its faults")
 )
 
 // TestLock_RandomFaults_HeldMeansHeld checks that whenever the client reports a lock as held, the cluster agrees.

@@ -19,7 +19,7 @@ import (
 // Load returns the same errors as Save.
 func (g *grant) Load(ctx context.Context) ([]byte, error) {
 	var v api.Value
-	if err := g.doValueRequest(ctx, "load", http.MethodGet, nil, &v); err != nil && errorCode(err) != api.NoValue {
+	if err := g.doValueRequest(ctx, "load", http.MethodGet, nil, &v); err != nil && errorCode(err) != api.CodeNoValue {
 		return nil, err
 	}
 	g.version.Store(v.Version) // zero if there is no value
@@ -40,14 +40,14 @@ func (g *grant) Save(ctx context.Context, data []byte) error {
 		// Every write is a compare-and-swap on the version, so a delayed duplicate cannot overwrite a later write.
 		version := g.version.Load()
 		p := url.Values{"token": {strconv.FormatUint(g.token, 10)}, "version": {strconv.FormatUint(version, 10)}}
-		method, stored := http.MethodDelete, api.ValueStored{}
+		method, stored := http.MethodDelete, api.PutValueResponse{}
 		if data != nil {
 			method = http.MethodPut
 			p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
 		}
 		err := g.doValueRequest(ctx, "save", method, p, &stored)
 		unknown = unknown || errors.Is(err, ErrOutcomeUnknown)
-		if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.ValueChanged && apiErr.Version != version {
+		if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.CodeVersionMismatch && apiErr.Version != version {
 			g.version.Store(apiErr.Version)
 			continue
 		}
@@ -75,7 +75,7 @@ func (g *grant) doValueRequest(ctx context.Context, verb, method string, params 
 	})()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
 	if strings.Contains(g.name, ",") {
-		r.err = newInvalidError(r.op, api.InvalidName, "each lock has its own value; acquire a single lock to use one")
+		r.err = newInvalidError(r.op, api.CodeInvalidName, "each lock has its own value; acquire a single lock to use one")
 	}
 	if r.path = "/v1/values/" + g.name; method == http.MethodPut {
 		r.form = params

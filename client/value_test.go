@@ -38,9 +38,9 @@ func TestSave_ResponseLost_DelayedDuplicateIsHarmless(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		l, _ := s.acquireLock(background, s.newClient(), LockOptions{})
 		done := startSave(l, "row 4")
-		s.wantPut("row 4", 0).reject(412, "value_changed", `"version":30`)
+		s.wantPut("row 4", 0).reject(412, "version_mismatch", `"version":30`)
 		s.wantPut("row 4", 30).abort()
-		s.wantPut("row 4", 30).reject(412, "value_changed", `"version":40`) // the first attempt was applied
+		s.wantPut("row 4", 30).reject(412, "version_mismatch", `"version":40`) // the first attempt was applied
 		s.acceptPut("row 4", 40, 41)
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -73,7 +73,7 @@ func TestSave_GrantLost_CancelsContext(t *testing.T) {
 func TestSave_DuringShutdown_Succeeds(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		ctx, stop := context.WithCancel(background)
-		session := s.newClient().NewSession(ctx)
+		session := s.newClient().NewLockGroup(ctx)
 		l, _ := s.acquireInSession(session, 7)
 		done := startSave(l, "row 4")
 		put := s.wantPut("row 4", 0)
@@ -95,8 +95,8 @@ func TestSave_QuotaExceeded_FailsFast(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		l, _ := s.acquireLock(background, s.newClient(), LockOptions{})
 		done := startSave(l, "row 4")
-		s.wantPut("row 4", 0).reject(429, "values_full")
-		if err := <-done; !errors.Is(err, ErrTooMany) {
+		s.wantPut("row 4", 0).reject(429, "value_quota_exceeded")
+		if err := <-done; !errors.Is(err, ErrTooManyRequests) {
 			t.Error(err)
 		}
 		s.expectNoRequest()
@@ -105,12 +105,12 @@ func TestSave_QuotaExceeded_FailsFast(t *testing.T) {
 
 // The first attempt may have been applied just before the lock was lost.
 func TestSave_ResponseLostThenRejected_OutcomeIsUnknown(t *testing.T) {
-	for code, status := range map[string]int{"stale_token": 412, "values_full": 429} {
+	for code, status := range map[string]int{"stale_token": 412, "value_quota_exceeded": 429} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			l, _ := s.acquireLock(background, s.newClient(), LockOptions{})
 			done := startSave(l, "row 4")
 			s.wantPut("row 4", 0).abort()
-			s.wantPut("row 4", 0).reject(412, "value_changed", `"version":40`)
+			s.wantPut("row 4", 0).reject(412, "version_mismatch", `"version":40`)
 			s.wantPut("row 4", 40).reject(status, code)
 			if err := <-done; !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrLost) != (code == "stale_token") {
 				t.Errorf("%s: %v", code, err)

@@ -1,4 +1,4 @@
-# Three replicas of an application, each with a sidecar, plus Prometheus. See docs/containers.md for usage.
+# Three replicas of an application, each with a sidecar, plus Prometheus. See docs/operations/containers.md for usage.
 #
 # sidecar-N and app-N share the network namespace of pod-N, and therefore localhost. Each can restart independently.
 
@@ -16,7 +16,7 @@ x-sidecar: &sidecar
       condition: service_completed_successfully
   environment: &settings
     SIDELOCK_CLUSTER_NAME: web
-    SIDELOCK_CLUSTER_SIZE: "3"
+    SIDELOCK_BOOTSTRAP_EXPECT: "3"
     SIDELOCK_JOIN: pod-1:5626,pod-2:5626,pod-3:5626
     SIDELOCK_PEER_ADDR: 0.0.0.0:5626
     SIDELOCK_PEER_SECRET_FILE: /secret/peer.secret

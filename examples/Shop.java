@@ -1,4 +1,4 @@
-// Pays orders, writes a report on one of several machines, and sends mail from one of them.
+// Demonstrates a lock for each order, a job that runs once a day, and leader election.
 // Run: javac -d . ../sdk/java/sidelock/Sidelock.java && java -cp . Shop.java pay|report|mail
 import java.time.Duration;
 import java.time.LocalDate;
@@ -7,15 +7,15 @@ import sidelock.Sidelock;
 
 class Shop {
     static void pay(int order) throws InterruptedException {
-        // Throws Held if another process is paying this order.
+        // Throws Held if another process is already paying this order.
         try (var lock = Sidelock.lock("order-" + order, Map.of("wait", Duration.ZERO))) {
-            // If the order is still unpaid:
+            // Check that the order is still unpaid, then pay it.
             System.out.println("paying order " + order + " token " + lock.token());
         }
     }
 
     static void report() throws InterruptedException {
-        // Throws Held if today's round is done or has failed.
+        // Throws Held if today's round has already completed or failed.
         try (var lock = Sidelock.lock("report", Map.of("round", LocalDate.now()))) {
             System.out.println("reporting");
             lock.done();

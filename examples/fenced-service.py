@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-# Stores one value, which only the newest holder of a lock may set. It listens on fence.sock.
+# Serves a single value on fence.sock and rejects writes that carry a stale fencing token.
 # Run: ./fenced-service.py
 import http.server, os, socketserver, sqlite3
 
 db = sqlite3.connect("fenced.db", isolation_level=None)
 db.execute("CREATE TABLE IF NOT EXISTS value (id INTEGER PRIMARY KEY, token INTEGER, text TEXT)")
 
-# Checks the token, records it and writes the value atomically.
+# A single statement checks the token, records it and writes the value, so the write is atomic.
 WRITE = """INSERT INTO value VALUES (1, ?, ?)
   ON CONFLICT (id) DO UPDATE SET token = excluded.token, text = excluded.text
   WHERE value.token <= excluded.token"""
@@ -17,13 +17,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
         text = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
         token = self.headers.get("Fencing-Token", "")
         if not (token.isascii() and token.isdigit() and len(token) <= 16):
-            self.answer(428, "send a Fencing-Token")
+            self.respond(428, "missing or invalid Fencing-Token header")
         elif db.execute(WRITE, (int(token), text)).rowcount == 0:
-            self.answer(412, "a greater token has been here")
+            self.respond(412, "stale fencing token")
         else:
-            self.answer(200, "written")
+            self.respond(200, "written")
 
-    def answer(self, status, text):
+    def respond(self, status, text):
         self.send_response(status)
         self.end_headers()
         self.wfile.write(text.encode() + b"\n")

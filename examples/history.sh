@@ -10,8 +10,8 @@ key=${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}
 url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1/history
 curl -K - -sS --noproxy '*' --fail-with-body "$url" <<<"$key" | jq -r '
   def seconds: . / 1000 | tostring + " s";
-  .events + .notable | unique_by(.token, .event) | sort_by(-.ago_ms)[] |
+  .events + .abnormal_events | unique_by(.token, .event) | sort_by(-.ago_ms)[] |
   "\(.at) \(.event) \(.owner), token \(.token), through \(.via_node)" +
   (if .held_ms then ", held \(.held_ms | seconds)" +
     ", renewed \(.last_renewed_ago_ms | seconds) before" else "" end) +
-  (if .why then ": \(.why)" else "" end)'
+  (if .message then ": \(.message)" else "" end)'

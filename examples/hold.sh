@@ -3,14 +3,14 @@
 # Run: [SIDELOCK_SERVER=URL] ./hold.sh LOCK [PARAMETER=VALUE…] -- COMMAND…
 # If SIDELOCK_API_KEY is set, it is sent as the API key.
 #
-# Exits with the command's code, or with 0 if the round was already done, 75 if the lock was not
+# The exit code is the command's, or 0 if the round is already done, 75 if the lock was not
 # acquired, or 76 if the command was stopped because the lock was lost or about to expire.
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1---} != -- && " $* " == *" -- "?* ]] || usage
 lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1
 shift
-lease=$(</proc/sys/kernel/random/uuid) # used to resume a broken stream
+lease=$(</proc/sys/kernel/random/uuid) # the lease ID lets a new stream resume a broken one
 # Command-line arguments are visible to other users, so curl reads these from stdin.
 secrets="data = \"lease=$lease\"
 ${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}"
@@ -21,63 +21,72 @@ while [ "$1" != -- ]; do
   shift
 done
 shift
-curl='' former='' job='' line='' code=''
+curl_pid='' old_curl_pid='' job='' line='' exit_code=''
 
-look() { # sets $now to the milliseconds since boot
+# Sets $now to the number of milliseconds since boot.
+read_clock() {
   read -r now _ </proc/uptime
   now=$((10#${now/./} * 10))
 }
-connect() { # bypasses HTTP proxies: a proxy that exits would release the lock
-  look
-  sent=$now # deadlines are relative to this time
+
+# Opens a hold stream. It bypasses HTTP proxies, because a proxy that exits would release the lock.
+connect() {
+  read_clock
+  sent_at=$now # deadlines are relative to this time
   exec {stream}< <(exec setpriv --pdeathsig TERM \
     curl -K - -sS --noproxy '*' --no-buffer "${form[@]}" "$lock/hold" <<<"$secrets")
-  curl=$!
+  curl_pid=$!
 }
-good() { # sets the deadline until which the lock is guaranteed
-  deadline=$((sent + $(jq '.at_ms + .valid_for_ms' <<<"$line")))
+
+# Sets $deadline to the time until which the lock is guaranteed.
+update_deadline() {
+  deadline=$((sent_at + $(jq '.at_ms + .valid_for_ms' <<<"$line")))
 }
-stop() { # terminates the command and everything that it started
-  [ "${!:-}" = "$curl" ] || job=$! # a signal arrived right after the command started
+
+# Terminates the command and every process that it started.
+stop_job() {
+  [ "${!:-}" = "$curl_pid" ] || job=$! # a signal arrived right after the command started
   [ -n "$job" ] || return 0
   kill -TERM -- "-$job" 2>/dev/null || kill -TERM "$job" 2>/dev/null || return 0
-  look
-  local kill_at=$((now + spare / 2 < deadline - 100 ? now + spare / 2 : deadline - 100))
+  read_clock
+  local kill_at=$((now + margin / 2 < deadline - 100 ? now + margin / 2 : deadline - 100))
   while ((now < kill_at)); do
     kill -0 -- "-$job" 2>/dev/null || return 0
     sleep 0.05
-    look
+    read_clock
   done
   kill -KILL -- "-$job" 2>/dev/null || true
 }
-leave() { # terminates the command, then releases the lock
+
+# Terminates the command, then releases the lock.
+cleanup() {
   trap '' TERM INT HUP
-  stop
-  kill -STOP "$curl" $former 2>/dev/null || true # or they would report their closed streams
+  stop_job
+  kill -STOP "$curl_pid" $old_curl_pid 2>/dev/null || true # keeps curl from reporting the closed stream
   # With -o /dev/null, curl 7.88 does not retry.
-  curl -K - -sS --noproxy '*' --retry 1 --retry-connrefused -m 3 -X DELETE ${code:+-d "exit=$code"} "$lock" \
-    <<<"$secrets" >/dev/null || true
-  kill -KILL "$curl" $former 2>/dev/null || true
+  curl -K - -sS --noproxy '*' --retry 1 --retry-connrefused -m 3 -X DELETE \
+    ${exit_code:+-d "exit_code=$exit_code"} "$lock" <<<"$secrets" >/dev/null || true
+  kill -KILL "$curl_pid" $old_curl_pid 2>/dev/null || true
 }
-trap leave EXIT
+trap cleanup EXIT
 trap 'exit 143' TERM INT HUP
 
 connect
 while :; do
-  got=0
-  read -r -t 0.1 -u "$stream" part || got=$?
-  look
+  read_status=0
+  read -r -t 0.1 -u "$stream" part || read_status=$?
+  read_clock
   line+=$part
   if [ -n "$job" ] && ! kill -0 "$job" 2>/dev/null; then # the command has exited
-    code=0
-    wait "$job" || code=$?
-    exit $code
-  elif [ -n "$job" ] && ((now > deadline - spare)); then
-    echo "$1 stopped: the lock is certain for no more than $((deadline - now)) ms" >&2
+    exit_code=0
+    wait "$job" || exit_code=$?
+    exit $exit_code
+  elif [ -n "$job" ] && ((now > deadline - margin)); then
+    echo "$1 stopped: the lock may expire in $((deadline - now)) ms" >&2
     exit 76
-  elif ((got > 128)); then # no new event
+  elif ((read_status > 128)); then # the read timed out without a new event
     continue
-  elif ((got > 0)); then # a broken stream releases nothing: resume with the same lease
+  elif ((read_status > 0)); then # the stream broke, which does not release the lock; resume the lease
     exec {stream}<&-
     sleep 0.5
     line=''
@@ -87,17 +96,17 @@ while :; do
   case $(jq -r '.event // .code' <<<"$line") in
     queued) ;;
     held)
-      good
-      if [ -n "$former" ]; then # the new stream now holds the lock
-        kill "$former" 2>/dev/null || true
-        exec {kept}<&-
-        former=''
+      update_deadline
+      if [ -n "$old_curl_pid" ]; then # the new stream now holds the lock
+        kill "$old_curl_pid" 2>/dev/null || true
+        exec {old_stream}<&-
+        old_curl_pid=''
       fi
       if [ -z "$job" ]; then
-        spare=$(jq '.ttl_ms / 5 | floor' <<<"$line") # half of it is the SIGTERM grace period
-        if ((now > deadline - spare)); then # the sidecar was paused: get a new deadline
+        margin=$(jq '.ttl_ms / 5 | floor' <<<"$line") # half of the margin is the SIGTERM grace period
+        if ((now > deadline - margin)); then # the sidecar was paused; reconnect for a new deadline
           sleep 0.5
-          former=$curl kept=$stream
+          old_curl_pid=$curl_pid old_stream=$stream
           connect
         else
           # With --pdeathsig, the kernel kills the command and curl if this script is killed.
@@ -106,15 +115,16 @@ while :; do
         fi
       fi
       ;;
-    alive | jeopardy)
-      good
-      if [ -z "$former" ] && (($(jq .at_ms <<<"$line") > 50 * spare)); then # ten TTLs: bound drift
-        former=$curl kept=$stream # holds the lock until the new stream takes over
+    keepalive | jeopardy)
+      update_deadline
+      # Reconnect every ten TTLs to limit the effect of clock drift on the deadline.
+      if [ -z "$old_curl_pid" ] && (($(jq .at_ms <<<"$line") > 50 * margin)); then
+        old_curl_pid=$curl_pid old_stream=$stream # stays open until the new stream takes over
         connect
       fi
       ;;
     lost | lock_held | round_done | round_failed | lease_ended)
-      echo "$1 stopped: $(jq -r '[.reason // .code, .why // empty] | join(", ")' <<<"$line")" >&2
+      echo "$1 stopped: $(jq -r '[.reason // .code, .message // empty] | join(", ")' <<<"$line")" >&2
       [ -z "$job" ] || exit 76
       [[ $line != *round_done* ]] || exit 0
       exit 75

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Processes an open order once. COMMAND gets an idempotency key that names the order.
+# Processes an open order once. COMMAND receives an idempotency key derived from the order ID.
 # Run: ./with-lock.sh order-ID 0 -- ./process-order.sh ID COMMAND…
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
@@ -10,7 +10,7 @@ shift
 
 state=$(sql <<<"UPDATE orders SET token = :token WHERE id = :id AND token <= :token RETURNING state;")
 if [ "$state" = open ]; then
-  "$@" "order-$id" # for example a payment, which the other service deduplicates by key
+  "$@" "order-$id" # for example, a payment that the provider deduplicates by this key
   state=$(sql <<<"UPDATE orders SET state = 'done' WHERE id = :id AND token = :token RETURNING state;")
 fi
-echo "order $id: ${state:-a later holder has it}"
+echo "order $id: ${state:-taken over by a newer lock holder}"

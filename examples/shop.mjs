@@ -1,16 +1,17 @@
-// Pays orders, writes a report on one of several machines, and sends mail from one of them.
+// Demonstrates a lock for each order, a job that runs once a day, and leader election.
 // Run: cp ../sdk/javascript/sidelock.cjs . && node shop.mjs pay|report|mail
 import { setTimeout as sleep } from "node:timers/promises";
 import { Held, onLeading, withLock } from "./sidelock.cjs";
 
-// pay rejects with Held if another process is paying the order. It stops when signal is aborted.
+// Rejects with Held if another process is already paying the order. The signal is aborted if
+// the lock is lost.
 const pay = (order) => withLock(`order-${order}`, async (signal, token) => {
-  // If the order is still unpaid:
+  // Check that the order is still unpaid, then pay it.
   console.log("paying order", order, "token", token);
   await sleep(100, null, { signal });
 }, { wait: 0 });
 
-// report rejects with Held if today's round is done or has failed.
+// Rejects with Held if today's round has already completed or failed.
 const report = () => withLock("report", () => console.log("reporting"), {
   round: new Date().toDateString(),
 });
@@ -23,9 +24,9 @@ async function sendMail(signal, token) {
 }
 
 try {
-  const what = process.argv[2];
-  if (what === "pay") await pay(17);
-  else if (what === "mail") await onLeading("mailer", sendMail); // campaigns again after a loss
+  const command = process.argv[2];
+  if (command === "pay") await pay(17);
+  else if (command === "mail") await onLeading("mailer", sendMail); // campaigns again if leadership is lost
   else await report();
 } catch (error) {
   if (!(error instanceof Held)) throw error;

@@ -1,4 +1,4 @@
-# Pays orders, writes a report on one of several machines, and sends mail from one of them.
+# Demonstrates a lock for each order, a job that runs once a day, and leader election.
 # Run: PYTHONPATH=../sdk/python python3 shop.py pay|report|mail
 import datetime
 import sys
@@ -8,13 +8,15 @@ from sidelock import Held, lock, on_leading
 
 
 def pay(order):
-    with lock(f"order-{order}", wait=0) as grant:  # raises Held if another process has it
-        # If the order is still unpaid:
+    # Raises Held if another process is already paying this order.
+    with lock(f"order-{order}", wait=0) as grant:
+        # Check that the order is still unpaid, then pay it.
         print("paying order", order, "token", grant.token)
 
 
 def report():
-    with lock("report", round=str(datetime.date.today())):  # raises Held if done or failed
+    # Raises Held if today's round has already completed or failed.
+    with lock("report", round=str(datetime.date.today())):
         print("reporting", flush=True)
 
 
@@ -28,7 +30,7 @@ try:
     if sys.argv[1] == "pay":
         pay(17)
     elif sys.argv[1] == "mail":
-        on_leading("mailer", send_mail)  # campaigns again after a loss
+        on_leading("mailer", send_mail)  # campaigns again if leadership is lost
     else:
         report()
 except Held as error:

@@ -5,13 +5,13 @@ set -euo pipefail
 [ $# = 1 ] || { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 read -ra sidelock <<<"${SIDELOCK_COMMAND:-sidelock}"
 
-# crowded prints one election led through a sidecar that has more than its share of leaders.
-crowded() {
+# Prints the name of an election whose leader is on a sidecar with more than its share of leaders.
+next_to_transfer() {
   "${sidelock[@]}" elections --prefix "$1" --output json | jq -r '
     [.elections[] | select(.leader and .candidate_count > 0)] as $all
     | (1 + ([$all[].candidate_count] | max // 0)) as $sidecars
     | [$all | group_by(.leader.via_node)[] | select((length - 1) * $sidecars >= ($all | length))][0][0].name // empty'
 }
-while name=$(crowded "$1") && [ -n "$name" ]; do
-  "${sidelock[@]}" handover "$name"
+while name=$(next_to_transfer "$1") && [ -n "$name" ]; do
+  "${sidelock[@]}" transfer-leader "$name"
 done

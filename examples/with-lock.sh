@@ -3,15 +3,15 @@
 # Run: [SIDELOCK_SERVER=URL] ./with-lock.sh LOCK WAIT_SECONDS [PARAMETER=VALUE…] -- COMMAND…
 # If SIDELOCK_API_KEY is set, it is sent as the API key.
 #
-# Exits with the command's code, or with 75 if the lock is held, 69 if there is no response, or 124
-# on timeout. With round=NAME, exits with 0 if the round is done and 75 if it has failed.
+# The exit code is the command's, or 75 if the lock is held, 69 if the request failed, or 124 if the
+# command timed out. With round=NAME, it is 0 if the round is already done and 75 if it has failed.
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${2-} =~ ^[0-9]+$ && " $* " == *" -- "?* ]] || usage
 lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1
 wait=$2
 shift 2
-lease=$(</proc/sys/kernel/random/uuid) # makes every request idempotent
+lease=$(</proc/sys/kernel/random/uuid) # a client-chosen lease ID makes every request idempotent
 # Command-line arguments are visible to other users, so curl reads these from stdin.
 secrets="data = \"lease=$lease\"
 ${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}"
@@ -22,47 +22,55 @@ while [ "$1" != -- ]; do
   shift
 done
 shift
-answer=$(mktemp) good=0 status=''
+response=$(mktemp) valid_ms=0 exit_code=''
 
-look() { # sets $now to the milliseconds since boot
+# Sets $now to the number of milliseconds since boot.
+read_clock() {
   read -r now _ </proc/uptime
   now=$((10#${now/./} * 10))
 }
-call() { # sets $code and writes the body to $answer
-  look
-  sent=$now
+
+# Sends a request with retries, sets $code to the HTTP status, and writes the body to $response.
+request() {
+  read_clock
+  sent_at=$now
   for _ in 1 2 3 4; do # --retry-all-errors requires curl 7.71
-    curl -K - -sS --noproxy '*' -o "$answer" -w '%{http_code}' \
-      "$@" "$lock" <<<"$secrets" >"$answer.code" &
-    wait $! || echo 000 >"$answer.code" # also covers a missing response body
-    code=$(<"$answer.code")
+    curl -K - -sS --noproxy '*' -o "$response" -w '%{http_code}' \
+      "$@" "$lock" <<<"$secrets" >"$response.code" &
+    wait $! || echo 000 >"$response.code" # curl also fails if the response body is missing
+    code=$(<"$response.code")
     [[ $code = 000 || $code = 429 || $code = 5* ]] || break
     sleep 1
   done
 }
-field() { jq -r "$1" "$answer"; }
-end() { # terminates the command's remaining processes: SIGTERM, then SIGKILL
+
+field() { jq -r "$1" "$response"; }
+
+# Terminates the command's remaining processes with SIGTERM, followed by SIGKILL.
+stop_job() {
   local job=${!:-} # the most recent job; only the command leads a process group
   [ -n "$job" ] && kill -TERM -- "-$job" 2>/dev/null || return 0
-  for ((i = 0; i < good / 2000; i++)); do
+  for ((i = 0; i < valid_ms / 2000; i++)); do
     kill -0 -- "-$job" 2>/dev/null || return 0
     sleep 0.1
   done
   kill -KILL -- "-$job" 2>/dev/null || true
 }
-leave() { # terminates the command, then releases the lock
+
+# Terminates the command, then releases the lock.
+cleanup() {
   trap '' TERM INT HUP
   kill $(jobs -p) 2>/dev/null && wait
-  end
-  call -m 5 -X DELETE ${status:+-d "exit=$status"}
-  rm -f "$answer" "$answer.code"
+  stop_job
+  request -m 5 -X DELETE ${exit_code:+-d "exit_code=$exit_code"}
+  rm -f "$response" "$response.code"
 }
-trap leave EXIT
+trap cleanup EXIT
 trap 'exit 143' TERM INT HUP
 
-call -m $((wait + 10)) "${form[@]}"
+request -m $((wait + 10)) "${form[@]}"
 if [ "$code" = 201 ] || [ "$code" = 200 ]; then
-  call -m 5 -X PUT # renew to learn the validity after the wait
+  request -m 5 -X PUT # renew to find out how long the lease is valid after the wait
 fi
 case $code in
   200) ;;
@@ -76,13 +84,13 @@ case $code in
     exit 69
     ;;
 esac
-look
-good=$((sent + $(field .valid_for_ms) - now)) # measured from when the request was sent
-if ((good <= 0)); then
-  echo "$1 not started: the answer came too late" >&2
+read_clock
+valid_ms=$((sent_at + $(field .valid_for_ms) - now)) # measured from when the request was sent
+if ((valid_ms <= 0)); then
+  echo "$1 not started: the lease expired before the response arrived" >&2
   exit 69
 fi
 FENCING_TOKEN=$(field .token) \
-  timeout -k "$((good / 10 + 1))e-3" "$((good * 8 / 10 + 1))e-3" "$@" <&0 &
-wait $! && status=0 || status=$?
-exit $status
+  timeout -k "$((valid_ms / 10 + 1))e-3" "$((valid_ms * 8 / 10 + 1))e-3" "$@" <&0 &
+wait $! && exit_code=0 || exit_code=$?
+exit $exit_code

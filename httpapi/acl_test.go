@@ -200,7 +200,7 @@ func TestACL_Events_ShowOnlyAllowedNames(t *testing.T) {
 	} {
 		text := follow(c.key, c.query, func(_ *testing.T, member *fakeNode) *fakeNode { return member })
 		if relayed := follow(c.key, c.query, proxyFor); relayed != text {
-			t.Errorf("%q: got %s from an agent\nwant %s as from a member", c.query, relayed, text)
+			t.Errorf("%q: got %s from a proxy\nwant %s as from a member", c.query, relayed, text)
 		}
 		if filter.Prefix != c.filter {
 			t.Errorf("%s: the node filters by %q, want %q", c.query, filter.Prefix, c.filter)

@@ -99,7 +99,7 @@ func (a *API) AdminHandler() http.Handler {
 // OpsHandler returns the handler for --ops-addr. It only serves /livez, /readyz, /health/leader and
 // /metrics, and does not check Host.
 func (a *API) OpsHandler() http.Handler {
-	return a.newEngine(func(r *route) bool { return r.hasFlag(opsEndpoint) }, listenerPolicy{})
+	return a.newEngine(func(r *route) bool { return r.hasFlag(opsEndpoint) }, listenerPolicy{opsOnly: true})
 }
 
 // PeerHandler returns the handler that serves event streams to proxy nodes. Use it with raftnode's EventListener.
@@ -124,6 +124,7 @@ type listenerPolicy struct {
 	admin       bool                         // all callers are administrators
 
 	peers   bool // callers are proxy nodes acting for clients they have authorized
+	opsOnly bool // the listener serves only probes and metrics
 	limited bool // requests count against the Requests limiter
 }
 
@@ -145,7 +146,11 @@ func (a *API) newEngine(include func(*route) bool, policy listenerPolicy) *gin.E
 			}
 		}
 	}
-	e.NoRoute(a.routeHandler(&route{op: opOther, requiredVerbs: needsAnyVerb, flags: ignoreParams, handle: notFound}, policy))
+	noRoute := notFound
+	if policy.opsOnly {
+		noRoute = notFoundOnOpsAddr
+	}
+	e.NoRoute(a.routeHandler(&route{op: opOther, requiredVerbs: needsAnyVerb, flags: ignoreParams, handle: noRoute}, policy))
 	e.NoMethod(a.routeHandler(&route{op: opOther, requiredVerbs: needsAnyVerb, flags: ignoreParams, handle: methodNotAllowed}, policy))
 	return e
 }

@@ -20,7 +20,7 @@ var auditEventByOp = map[lease.Op]string{
 	lease.OpRenew:        "granted", // to a candidate that was waiting
 	lease.OpRelease:      "released",
 	lease.OpRevokeLease:  "released",
-	lease.OpForceRelease: "forced",
+	lease.OpForceRelease: "force_released",
 	lease.OpStore:        "value_stored",
 	lease.OpConfigure:    "limits_changed",
 }
@@ -49,8 +49,8 @@ func (req *request) auditDenial(op, name string, p *problem) {
 		if lease.ValidateName(name) != nil {
 			name = ""
 		}
-		req.api.config.Audit.With(req.callerAttrs()...).Warn("refused", "call", op, "name", name, "code", string(p.code),
-			"why", p.message(info))
+		req.api.config.Audit.With(req.callerAttrs()...).Warn("rejected", "op", op, "name", name, "code", string(p.code),
+			"message", p.message(info))
 	}
 }
 
@@ -107,7 +107,7 @@ func (e *auditEntry) record(out *locks.TimedResult, err error) {
 	owner := cmp.Or(out.Owner, c.Owner)
 	for i := range e.claims {
 		if p := &e.claims[i]; p.State != lease.Waiting && c.Op != lease.OpStore {
-			write(auditEventByOp[c.Op], p.Space, p.Name, owner, cmp.Or(out.Token, p.Token), "why", c.Message)
+			write(auditEventByOp[c.Op], p.Space, p.Name, owner, cmp.Or(out.Token, p.Token), "message", c.Message)
 		}
 	}
 	switch {

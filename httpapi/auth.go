@@ -32,7 +32,9 @@ func (a *permissions) outOfScopeProblem(what string) *problem {
 		a.key.DescribePrefixes()))
 }
 
-func forbiddenProblem(detail string) *problem { return &problem{code: api.Forbidden, detail: detail} }
+func forbiddenProblem(detail string) *problem {
+	return &problem{code: api.CodeForbidden, detail: detail}
+}
 
 // visibleRanges returns the ranges of names with the given prefix that the caller may see.
 func (a *permissions) visibleRanges(prefix string) ([]keys.NameRange, *problem) {
@@ -68,13 +70,13 @@ func (req *request) authorize(ring *keys.Keyring) *problem {
 	key := ring.Find(sent)
 	if key == nil {
 		req.api.log.Debug("rejected request with unknown API key", "op", req.route.op, "from", req.httpReq.RemoteAddr)
-		return &problem{code: api.Unauthenticated,
-			detail: "unknown API key: it is mistyped or no longer in this sidecar's access file"}
+		return &problem{code: api.CodeUnauthenticated,
+			detail: "unknown API key: it is mistyped or no longer in this sidecar's auth file"}
 	}
 	req.key = key // set first, so that the audit log also names an expired key
 	if expires := key.Expires; !expires.IsZero() && !time.Now().Before(expires) {
-		return &problem{code: api.Unauthenticated, detail: fmt.Sprintf("API key %s expired at %s; use another key, "+
-			"or change `expires` in the sidecar's access file", key.Name, expires.UTC().Format(time.RFC3339))}
+		return &problem{code: api.CodeUnauthenticated, detail: fmt.Sprintf("API key %s expired at %s; use another key, "+
+			"or change `expires` in the sidecar's auth file", key.Name, expires.UTC().Format(time.RFC3339))}
 	}
 	req.admin = key.HasAnyVerb(keys.Admin)
 	if p := req.requireVerb(req.route.requiredVerbs); p != nil {
@@ -89,12 +91,12 @@ func (req *request) authorize(ring *keys.Keyring) *problem {
 func bearerToken(r *http.Request) (string, *problem) {
 	values := r.Header["Authorization"]
 	if len(values) == 0 {
-		return "", &problem{code: api.Unauthenticated}
+		return "", &problem{code: api.CodeUnauthenticated}
 	}
 	scheme, key, _ := strings.Cut(values[0], " ")
 	key = strings.Trim(key, " ")
 	if len(values) > 1 || !strings.EqualFold(scheme, "Bearer") || key == "" {
-		return "", &problem{code: api.Unauthenticated,
+		return "", &problem{code: api.CodeUnauthenticated,
 			detail: "expected exactly one Authorization header, in the form: Bearer KEY"}
 	}
 	return key, nil

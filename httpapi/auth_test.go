@@ -119,7 +119,7 @@ func TestAuth_Forbidden_NamesMissingPermission(t *testing.T) {
 	for _, c := range []struct{ key, method, target, body, want string }{
 		{apitest.ReadKey, "POST", "/v1/locks/team-a", "", "API key reader does not have the required verb write (it has: read)"},
 		{apitest.ReadKey, "DELETE", "/v1/locks/team-a", "lease=" + clientLeaseID, "API key reader does not have the required verb write (it has: read)"},
-		{apitest.TeamKey, "DELETE", "/v1/locks/team-a/holders/5", "reason=stuck", "API key team does not have the required verb admin (it has: read, write)"},
+		{apitest.TeamKey, "DELETE", "/v1/locks/team-a/holders/5", "message=stuck", "API key team does not have the required verb admin (it has: read, write)"},
 		{apitest.ReadKey, "PUT", "/v1/values/team-a", "value=x", "API key reader does not have the required verb write (it has: read)"},
 		{apitest.TeamKey, "PUT", "/v1/values/team-b", "value=x", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
 		{apitest.TeamKey, "GET", "/v1/locks/team-b", "", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
@@ -152,7 +152,7 @@ func TestAuth_AdminKey_CanForceRelease(t *testing.T) {
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile),
 		Logger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
-	resp := doRequest(t, h, withKey(formRequest("DELETE", "/v1/locks/any-name/holders/5", "reason=stuck"), apitest.AdminKey))
+	resp := doRequest(t, h, withKey(formRequest("DELETE", "/v1/locks/any-name/holders/5", "message=stuck"), apitest.AdminKey))
 	if resp.StatusCode != 200 || node.lastCommand(t).Op != lease.OpForceRelease {
 		t.Errorf("status %d", resp.StatusCode)
 	}
@@ -180,12 +180,12 @@ func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 		"the API":                    {keyed.Handler(), "POST", "/v1/locks/a", 401},
 		"the API's socket":           {keyed.SocketHandler(), "POST", "/v1/locks/a", 401},
 		"the administrators' socket": {keyed.AdminHandler(), "POST", "/v1/locks/a", 201},
-		"a forced release there":     {keyed.AdminHandler(), "DELETE", "/v1/locks/a/holders/5?reason=stuck", 200},
+		"a forced release there":     {keyed.AdminHandler(), "DELETE", "/v1/locks/a/holders/5?message=stuck", 200},
 		"metrics for operators":      {keyed.OpsHandler(), "GET", "/metrics", 200},
 		"leadership for balancers":   {keyed.OpsHandler(), "GET", "/health/leader/a", 503},
 		"an API without keys":        {free.Handler(), "POST", "/v1/locks/a", 201},
 		"its socket":                 {free.SocketHandler(), "POST", "/v1/locks/a", 201},
-		"its administrators' calls":  {free.SocketHandler(), "DELETE", "/v1/locks/a/holders/5?reason=stuck", 403},
+		"its administrators' calls":  {free.SocketHandler(), "DELETE", "/v1/locks/a/holders/5?message=stuck", 403},
 	} {
 		if got := call(c.h, c.method, c.target); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)

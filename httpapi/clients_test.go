@@ -24,7 +24,7 @@ func TestListClients_SortsJeopardyFirst(t *testing.T) {
 	}
 	node.losses = []locks.Loss{
 		{Kind: lease.Locks, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", RenewErr: raftnode.NoQuorum, Ago: 1500 * time.Millisecond},
-		{Kind: lease.Elections, Name: "other.2", Owner: "web-5", Token: 5, Reason: "forced", Message: "it hung", Ago: time.Minute},
+		{Kind: lease.Elections, Name: "other.2", Owner: "web-5", Token: 5, Reason: "force_released", Message: "it hung", Ago: time.Minute},
 	}
 	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
 	for _, tc := range []struct {
@@ -66,8 +66,8 @@ func TestListClients_SortsJeopardyFirst(t *testing.T) {
 		`{"kind":"election","name":"job.c","owner":"web-2","state":"leading","stream":true,"position":0,"token":8,"ttl_ms":10000,"valid_for_ms":4000,"jeopardy":true,"reason":"no_quorum"}`,
 		`"state":"held","stream":true,"position":0,"token":9,"ttl_ms":10000,"valid_for_ms":1000,"jeopardy":true,"reason":"no_leader"}`,
 		`"state":"queued","stream":false,"position":2,"token":null,"ttl_ms":10000,"valid_for_ms":null,"jeopardy":false,"reason":null}`,
-		`"total":4,"in_jeopardy":2,"lost":[{"kind":"lock","name":"job.d","owner":"web-4","token":6,"reason":"expired","why":null,"not_renewed":"no_quorum","lost_ago_ms":1500},` +
-			`{"kind":"election","name":"other.2","owner":"web-5","token":5,"reason":"forced","why":"it hung","not_renewed":null,"lost_ago_ms":60000}]}`,
+		`"total":4,"in_jeopardy":2,"lost":[{"kind":"lock","name":"job.d","owner":"web-4","token":6,"reason":"expired","message":null,"renew_error":"no_quorum","lost_ago_ms":1500},` +
+			`{"kind":"election","name":"other.2","owner":"web-5","token":5,"reason":"force_released","message":"it hung","renew_error":null,"lost_ago_ms":60000}]}`,
 	} {
 		if !strings.Contains(string(body), part) {
 			t.Errorf("%s\nis not in\n%s", part, body)

@@ -23,9 +23,9 @@ func getCluster(req *request) *problem {
 		RaftLeader: toRaftLeader(&s), Term: s.Term,
 		CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, FailureTolerance: s.FailureTolerance,
 		FeatureLevel: uint32(s.Level),
-		Node: api.Self{Name: s.Name, ID: s.ID, Role: orNull(string(s.Role)), Version: orNull(req.api.config.Version),
-			DataDir: orNull(req.api.config.DataDir), Troubles: s.Alarms},
-		Health: api.Health{State: string(s.Health.State), Says: s.Health.Message, Grants: s.Health.Available, Causes: s.Health.Causes,
+		Node: api.NodeInfo{Name: s.Name, ID: s.ID, Role: orNull(string(s.Role)), Version: orNull(req.api.config.Version),
+			DataDir: orNull(req.api.config.DataDir), Alarms: s.Alarms},
+		Health: api.Health{State: string(s.Health.State), Message: s.Health.Message, Available: s.Health.Available, Causes: s.Health.Causes,
 			Notes: s.Health.Notes},
 	})
 }
@@ -39,12 +39,12 @@ func getRaftLeader(req *request) *problem {
 	if s.Leader == nil {
 		return &problem{code: raftnode.NoLeader, detail: "no Raft leader is currently known to this sidecar"}
 	}
-	return req.reply(&api.RaftLeader{RaftLeader: toRaftLeader(&s), Term: s.Term})
+	return req.reply(&api.RaftLeaderResponse{RaftLeader: toRaftLeader(&s), Term: s.Term})
 }
 
 func clusterStatus(req *request) (raftnode.Status, *problem) {
 	if req.params.given.has(pConsistency) && req.params.consistency != locks.Local {
-		return raftnode.Status{}, &problem{code: api.InvalidConsistency, param: "consistency",
+		return raftnode.Status{}, &problem{code: api.CodeInvalidConsistency, param: "consistency",
 			detail: "this endpoint returns the sidecar's last known state, so consistency must be local; " +
 				"use /readyz?quorum=1 to check for a live Raft leader"}
 	}
@@ -76,7 +76,7 @@ func toRaftLeader(s *raftnode.Status) *api.MemberRef {
 func (req *request) requireClusterAdmin(what, command string) *problem {
 	switch {
 	case !req.admin:
-		return &problem{code: api.Forbidden, detail: "only administrators can change the " + what +
+		return &problem{code: api.CodeForbidden, detail: "only administrators can change the " + what +
 			"; use the admin.sock socket in the sidecar's data directory, or " + command}
 	case !req.key.AllowsAllNames():
 		return req.outOfScopeProblem(what)
@@ -115,7 +115,7 @@ func removeMember(req *request) *problem {
 	}
 	id := req.gin.Param("id")
 	if lease.ValidateName(id) != nil { // sidecars never generate such an ID
-		return &problem{code: api.NoSuchMember}
+		return &problem{code: api.CodeNoSuchMember}
 	}
 	removed := memberByID(req.api.node, id) // look it up first; it is no longer listed after the removal
 	ctx, cancel := context.WithTimeout(req.httpReq.Context(), RemoveTimeout)
@@ -128,7 +128,7 @@ func removeMember(req *request) *problem {
 		req.auditLog.Info("member_removed", "member", removed.Name, "id", id)
 	}
 	req.api.log.Info("member removed", "id", id, "name", removed.Name, "role", string(removed.Role), "key", req.key.Name)
-	return req.reply(&api.Removed{
+	return req.reply(&api.RemoveMemberResponse{
 		State: "removed", MemberRef: toMemberRef(&removed), Role: orNull(string(removed.Role)), Healthy: removed.Healthy,
 	})
 }
@@ -146,8 +146,8 @@ func memberByID(n Cluster, id string) raftnode.Member {
 
 func removeErrToProblem(req *request, err error) *problem {
 	for target, code := range map[error]lease.Code{
-		raftnode.ErrNoSuchMember: api.NoSuchMember, raftnode.ErrIsProxy: api.NotAMember, raftnode.ErrLastVoter: api.LastVoter,
-		raftnode.ErrWouldLoseQuorum: api.NoMajorityLeft,
+		raftnode.ErrNoSuchMember: api.CodeNoSuchMember, raftnode.ErrIsProxy: api.CodeNotAMember, raftnode.ErrLastVoter: api.CodeLastVoter,
+		raftnode.ErrWouldLoseQuorum: api.CodeWouldLoseQuorum,
 	} {
 		if errors.Is(err, target) {
 			return &problem{code: code}

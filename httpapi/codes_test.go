@@ -11,10 +11,10 @@ import (
 
 func allCodes() []lease.Code {
 	own := []lease.Code{
-		api.InvalidWait, api.InvalidMode, api.InvalidConsistency, api.Unauthenticated, api.Forbidden, api.HostNotAllowed,
-		api.CrossOrigin, api.NotFound, api.MethodNotAllowed, api.BodyTooLarge, api.UnsupportedMediaType, api.SidecarFull,
-		api.NotLeading, api.Internal, api.NoValue, api.NoSuchMember, api.NotAMember, api.LastVoter,
-		api.NoMajorityLeft,
+		api.CodeInvalidWait, api.CodeInvalidMode, api.CodeInvalidConsistency, api.CodeUnauthenticated, api.CodeForbidden, api.CodeHostNotAllowed,
+		api.CodeCrossOrigin, api.CodeNotFound, api.CodeMethodNotAllowed, api.CodeBodyTooLarge, api.CodeUnsupportedMediaType, api.CodeTooManyRequests,
+		api.CodeNotLeader, api.CodeInternal, api.CodeNoValue, api.CodeNoSuchMember, api.CodeNotAMember, api.CodeLastVoter,
+		api.CodeWouldLoseQuorum,
 	}
 	ofLease := slices.DeleteFunc(CodesIn(LeaseCodes), func(c lease.Code) bool { // package locks handles these itself
 		return c == lease.UnknownSession || c == lease.StaleCommand || c == lease.NotBootstrapped
@@ -24,20 +24,20 @@ func allCodes() []lease.Code {
 
 func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 	page := map[int][]lease.Code{
-		401: {api.Unauthenticated},
-		403: {api.Forbidden, api.HostNotAllowed, api.CrossOrigin},
-		404: {api.NotFound, api.NoSuchMember, api.NoValue},
-		405: {api.MethodNotAllowed},
-		409: {lease.RoundDone, lease.RoundFailed, lease.NotHolder, lease.TokenRequired, api.NotAMember, api.LastVoter, api.NoMajorityLeft},
+		401: {api.CodeUnauthenticated},
+		403: {api.CodeForbidden, api.CodeHostNotAllowed, api.CodeCrossOrigin},
+		404: {api.CodeNotFound, api.CodeNoSuchMember, api.CodeNoValue},
+		405: {api.CodeMethodNotAllowed},
+		409: {lease.RoundDone, lease.RoundFailed, lease.NotHolder, lease.TokenRequired, api.CodeNotAMember, api.CodeLastVoter, api.CodeWouldLoseQuorum},
 		410: {lease.LeaseEnded},
-		412: {lease.StaleToken, lease.ValueChanged},
-		413: {api.BodyTooLarge},
-		415: {api.UnsupportedMediaType},
+		412: {lease.StaleToken, lease.VersionMismatch},
+		413: {api.CodeBodyTooLarge},
+		415: {api.CodeUnsupportedMediaType},
 		422: {lease.LeaseMismatch},
 		423: {lease.LockHeld, lease.WaitTimeout},
-		429: {lease.TooManyWaiters, lease.TooManyLeases, lease.QuotaExceeded, lease.ValuesFull, raftnode.Overloaded, api.SidecarFull},
-		500: {api.Internal},
-		503: {raftnode.NoLeader, raftnode.NoQuorum, raftnode.NotReady, raftnode.Draining, api.NotLeading},
+		429: {lease.TooManyWaiters, lease.TooManyLeases, lease.QuotaExceeded, lease.ValueQuotaExceeded, raftnode.Overloaded, api.CodeTooManyRequests},
+		500: {api.CodeInternal},
+		503: {raftnode.NoLeader, raftnode.NoQuorum, raftnode.NotReady, raftnode.Draining, api.CodeNotLeader},
 		504: {raftnode.OutcomeUnknown},
 	}
 	for _, code := range allCodes() {

@@ -32,7 +32,7 @@ func TestRequests_MapToCommands(t *testing.T) {
 		want                 lease.Command // a generated Lease and the Attempt are checked separately
 	}{
 		{"POST", "/v1/locks/deploy", "", lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, Limit: 1}},
-		{"POST", "/v1/locks/deploy", "owner=web-0&ttl=1m&limit=1&round=mon&attempts=2&metadata.b=2&metadata.a=1&lease=" + clientLeaseID, lease.Command{Op: lease.OpAcquire, Space: lease.Locks,
+		{"POST", "/v1/locks/deploy", "owner=web-0&ttl=1m&limit=1&round=mon&max_attempts=2&metadata.b=2&metadata.a=1&lease=" + clientLeaseID, lease.Command{Op: lease.OpAcquire, Space: lease.Locks,
 			Name: "deploy", Lease: clientLeaseID, Owner: "web-0", TTL: time.Minute, Limit: 1, Round: &lease.RoundRequest{Name: "mon", MaxRuns: 2}, Metadata: pairs,
 			Fields: lease.FieldLease | lease.FieldOwner | lease.FieldTTL | lease.FieldLimit | lease.FieldRound | lease.FieldMetadata}},
 		{"POST", "/v1/locks/deploy", "mode=shared", lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, Fields: lease.FieldLimit}},
@@ -41,8 +41,8 @@ func TestRequests_MapToCommands(t *testing.T) {
 		{"PUT", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID}},
 		{"DELETE", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID}},
 		{"DELETE", "/v1/locks/deploy?token=42", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, Token: 42}},
-		{"DELETE", "/v1/locks/deploy?unused=true", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, NotStarted: true}},
-		{"DELETE", "/v1/locks/deploy?exit=0", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, ExitCode: new(uint8(0))}},
+		{"DELETE", "/v1/locks/deploy?not_started=true", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, NotStarted: true}},
+		{"DELETE", "/v1/locks/deploy?exit_code=0", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, ExitCode: new(uint8(0))}},
 		{"PUT", "/v1/values/deploy", "value=row+4%0A", lease.Command{Op: lease.OpStore, Name: "deploy", Write: &lease.Write{Data: "row 4\n"}}},
 		{"PUT", "/v1/values/deploy?token=42&version=0", "value=", lease.Command{Op: lease.OpStore, Name: "deploy", Token: 42, IfVersion: new(lease.Version(0)), Write: &lease.Write{}}},
 		{"DELETE", "/v1/values/deploy?version=7", "", lease.Command{Op: lease.OpStore, Name: "deploy", IfVersion: new(lease.Version(7))}},

@@ -108,7 +108,7 @@ func TestConnectionLimit_AllBlocked_RenewalsSucceed(t *testing.T) {
 	} {
 		resp := doRequest(t, api, r)
 		if why, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != 429 ||
-			!strings.Contains(string(why), "sidecar_full") {
+			!strings.Contains(string(why), "too_many_requests") {
 			t.Errorf("%s %s: status %d, %s, %v", r.Method, r.URL.Path, resp.StatusCode, why, err)
 		}
 	}

@@ -91,7 +91,7 @@ func bodyErrToProblem(err error) *problem {
 }
 
 func bodyTooLargeProblem(maxBytes int64) *problem {
-	return &problem{code: api.BodyTooLarge, detail: fmt.Sprintf("request body exceeds the limit of %d bytes", maxBytes)}
+	return &problem{code: api.CodeBodyTooLarge, detail: fmt.Sprintf("request body exceeds the limit of %d bytes", maxBytes)}
 }
 
 // mediaType returns the media type of the body, either formType or jsonType.
@@ -100,7 +100,7 @@ func mediaType(h http.Header) (string, *problem) {
 	charset, given := args["charset"]
 	if err != nil || media != formType && media != jsonType || given && !strings.EqualFold(charset, "utf-8") ||
 		len(h["Content-Encoding"]) > 0 {
-		return "", &problem{code: api.UnsupportedMediaType}
+		return "", &problem{code: api.CodeUnsupportedMediaType}
 	}
 	return media, nil
 }
@@ -192,13 +192,13 @@ func (d *paramDecoder) finish() *problem {
 	if d.params.given.has(pLimit) && d.params.given.has(pMode) {
 		return invalidParam(pLimit, "pass limit or mode, not both: exclusive means limit=1, and shared means no limit")
 	}
-	if d.params.given&newParamSet(pAttempts, pNext) != 0 && !d.params.given.has(pRound) {
+	if d.params.given&newParamSet(pMaxAttempts, pNext) != 0 && !d.params.given.has(pRound) {
 		return invalidParam(pRound, "attempts and next require a round; also pass round=NAME")
 	}
 	if d.params.given.has(pRound) && d.params.given&newParamSet(pLimit, pMode) != 0 && d.params.limit != 1 {
 		return invalidParam(pRound, "a round requires an exclusive lock; omit limit and mode")
 	}
-	if d.params.given.has(pExit) && d.params.trueFlags.has(pUnused) {
+	if d.params.given.has(pExit) && d.params.trueFlags.has(pNotStarted) {
 		return invalidParam(pExit, "pass exit or unused, not both: an exit code means that the job has run")
 	}
 	slices.SortFunc(d.params.metadata, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })

@@ -23,11 +23,11 @@ func decodeString(query, contentType, body string, allowed paramSet) (paramValue
 }
 
 func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
-	const asForm = "owner=web-0+%C3%A9&ttl=1m30s&wait=500ms&lease=0123456789012345678901&limit=1&round=mon+1&attempts=2&metadata.b=2&metadata.a=%3D%26&token=1763846400000042&value=http://x:1/"
-	const asJSON = `{"owner":"web-0 é","ttl":"1m30s","wait":"500ms","lease":"0123456789012345678901","limit":1,"round":"mon 1","attempts":2,
+	const asForm = "owner=web-0+%C3%A9&ttl=1m30s&wait=500ms&lease=0123456789012345678901&limit=1&round=mon+1&max_attempts=2&metadata.b=2&metadata.a=%3D%26&token=1763846400000042&value=http://x:1/"
+	const asJSON = `{"owner":"web-0 é","ttl":"1m30s","wait":"500ms","lease":"0123456789012345678901","limit":1,"round":"mon 1","max_attempts":2,
 		"metadata":{"b":"2","a":"=&"},"token":1763846400000042,"value":"http:\/\/x:1/"}`
 	want := paramValues{
-		given: newParamSet(pOwner, pTTL, pWait, pLease, pLimit, pRound, pAttempts, pMetadata, pToken, pValue), owner: "web-0 é",
+		given: newParamSet(pOwner, pTTL, pWait, pLease, pLimit, pRound, pMaxAttempts, pMetadata, pToken, pValue), owner: "web-0 é",
 		ttl:  90 * time.Second,
 		wait: 500 * time.Millisecond, lease: "0123456789012345678901", limit: 1, round: lease.RoundRequest{Name: "mon 1", MaxRuns: 2},
 		metadata: []lease.Pair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}},

@@ -111,7 +111,7 @@ func TestConnection_ResetConsumedByWrite_IsNotClientClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	for {
-		if _, err := server.Write([]byte("alive")); err != nil { // before the writing goroutine can record the error
+		if _, err := server.Write([]byte("keepalive")); err != nil { // before the writing goroutine can record the error
 			break
 		}
 	}

@@ -2,7 +2,7 @@
 // control. It is not intended for use by other modules, and any release may change it.
 //
 // The package makes no locking decisions. Every request passes through request.run, whose last step is the handler of
-// the matching route. See docs/design.md for the path of a request and a guide to making changes.
+// the matching route. See docs/internals/design.md for the path of a request and a guide to making changes.
 //
 // A hold is released when its client closes the connection, so connection.go records how each connection was closed.
 // tls.go adds TLS and preserves that information.

@@ -27,35 +27,35 @@ func (c codeInfo) retryable() bool {
 // codeInfos maps each error code to its HTTP status and hint. A test checks that it covers every code that a client
 // can receive.
 var codeInfos = map[lease.Code]codeInfo{
-	lease.InvalidRequest:   {400, ""},
-	lease.InvalidName:      {400, ""},
-	lease.InvalidTTL:       {400, ""},
-	lease.InvalidLease:     {400, ""},
-	lease.InvalidLimit:     {400, ""},
-	lease.InvalidOwner:     {400, ""},
-	lease.InvalidRound:     {400, ""},
-	lease.InvalidMetadata:  {400, ""},
-	lease.InvalidValue:     {400, ""},
-	lease.InvalidToken:     {400, ""},
-	lease.InvalidReason:    {400, ""},
-	api.InvalidWait:        {400, ""},
-	api.InvalidMode:        {400, ""},
-	api.InvalidConsistency: {400, ""},
-	api.Unauthenticated:    {401, "missing API key; send the header Authorization: Bearer KEY"},
-	api.Forbidden:          {403, "this operation is not allowed here"},
-	api.HostNotAllowed:     {403, "the Host header must be localhost, an IP address, or a name listed in --allow-host"},
-	api.CrossOrigin:        {403, "cross-origin browser requests are not allowed"},
-	api.NotFound:           {404, "the API is at --api-addr, and GET / lists its endpoints; names cannot contain /"},
-	api.NoValue:            {404, "no value has been written under this name, or it was deleted"},
-	api.MethodNotAllowed:   {405, "see the Allow header for the methods that this path supports"},
-	lease.NotHolder:        {409, "the lease is active but does not hold this name; stop the work that relied on it"},
-	lease.TokenRequired:    {409, "the lease is explicit; pass the token of the grant to release"},
-	api.NoSuchMember: {404,
+	lease.InvalidRequest:       {400, ""},
+	lease.InvalidName:          {400, ""},
+	lease.InvalidTTL:           {400, ""},
+	lease.InvalidLease:         {400, ""},
+	lease.InvalidLimit:         {400, ""},
+	lease.InvalidOwner:         {400, ""},
+	lease.InvalidRound:         {400, ""},
+	lease.InvalidMetadata:      {400, ""},
+	lease.InvalidValue:         {400, ""},
+	lease.InvalidToken:         {400, ""},
+	lease.InvalidMessage:       {400, ""},
+	api.CodeInvalidWait:        {400, ""},
+	api.CodeInvalidMode:        {400, ""},
+	api.CodeInvalidConsistency: {400, ""},
+	api.CodeUnauthenticated:    {401, "missing API key; send the header Authorization: Bearer KEY"},
+	api.CodeForbidden:          {403, "this operation is not allowed here"},
+	api.CodeHostNotAllowed:     {403, "the Host header must be localhost, an IP address, or a name listed in --allow-host"},
+	api.CodeCrossOrigin:        {403, "cross-origin browser requests are not allowed"},
+	api.CodeNotFound:           {404, "no such endpoint; GET / lists the endpoints, and names cannot contain /"},
+	api.CodeNoValue:            {404, "no value has been written under this name, or it was deleted"},
+	api.CodeMethodNotAllowed:   {405, "see the Allow header for the methods that this path supports"},
+	lease.NotHolder:            {409, "the lease is active but does not hold this name; stop the work that relied on it"},
+	lease.TokenRequired:        {409, "the lease is explicit; pass the token of the grant to release"},
+	api.CodeNoSuchMember: {404,
 		"member not found, or already removed; GET /v1/cluster lists the members and their IDs"},
-	api.NotAMember: {409, "an agent is not a cluster member; to remove it, just stop it"},
-	api.LastVoter: {409,
+	api.CodeNotAMember: {409, "a proxy is not a cluster member; to remove it, just stop it"},
+	api.CodeLastVoter: {409,
 		"removing the last voter would destroy the cluster; stop the sidecar instead, or first join other nodes to the cluster"},
-	api.NoMajorityLeft: {409,
+	api.CodeWouldLoseQuorum: {409,
 		"the remaining healthy voters would not form a quorum; bring other voters back first or, if they " +
 			"are permanently lost, use sidelock recover"},
 	lease.RoundDone: {409, "this round of the job is already done; GET the lock to see who ran it and when"},
@@ -63,24 +63,24 @@ var codeInfos = map[lease.Code]codeInfo{
 		"this round of the job failed, or its holder was lost, and it may not run again; GET the lock for details"},
 	lease.LeaseEnded: {410,
 		"stop the work that relied on this lease, and acquire again with a new lease ID or without one"},
-	lease.StaleToken:         {412, "no current holder has this token"},
-	lease.ValueChanged:       {412, "the value has since been changed or deleted; read it again before retrying"},
-	api.BodyTooLarge:         {413, "send a smaller request body"},
-	api.UnsupportedMediaType: {415, "the request body must be " + formType + " or " + jsonType + ", in UTF-8"},
+	lease.StaleToken:             {412, "no current holder has this token"},
+	lease.VersionMismatch:        {412, "the value has since been changed or deleted; read it again before retrying"},
+	api.CodeBodyTooLarge:         {413, "send a smaller request body"},
+	api.CodeUnsupportedMediaType: {415, "the request body must be " + formType + " or " + jsonType + ", in UTF-8"},
 	lease.LeaseMismatch: {422,
 		"this lease was created with different parameters or for another name; retry the original request unchanged, or " +
 			"use a new lease ID"},
-	lease.LockHeld:       {423, "pass wait=30s to queue for the lock, or retry later"},
-	lease.WaitTimeout:    {423, "the request timed out and was removed from the queue; retry, or pass a longer wait"},
-	lease.TooManyWaiters: {429, "the wait queue for this name is full"},
-	lease.TooManyLeases:  {429, "the cluster has reached its limit; retry after leases are released or expire"},
-	lease.QuotaExceeded:  {429, "the API key has reached its lease quota; release some leases, or raise its max_leases"},
-	lease.ValuesFull:     {429, "delete unused values; locks can still be acquired"},
-	raftnode.Overloaded:  {429, "request was not applied; retry later"},
-	api.SidecarFull: {429, "request was not applied: this sidecar has reached its total or per-caller limit on " +
+	lease.LockHeld:           {423, "pass wait=30s to queue for the lock, or retry later"},
+	lease.WaitTimeout:        {423, "the request timed out and was removed from the queue; retry, or pass a longer wait"},
+	lease.TooManyWaiters:     {429, "the wait queue for this name is full"},
+	lease.TooManyLeases:      {429, "the cluster has reached its limit; retry after leases are released or expire"},
+	lease.QuotaExceeded:      {429, "the API key has reached its lease quota; release some leases, or raise its max_leases"},
+	lease.ValueQuotaExceeded: {429, "delete unused values; locks can still be acquired"},
+	raftnode.Overloaded:      {429, "request was not applied; retry later"},
+	api.CodeTooManyRequests: {429, "request was not applied: this sidecar has reached its total or per-caller limit on " +
 		"requests and streams; try another sidecar; renewals and releases are still served"},
-	api.Internal:      {500, "request was not applied; see this sidecar's log for details"},
-	api.NotLeading:    {503, "another candidate is the leader, there is no leader, or this sidecar cannot confirm leadership"},
+	api.CodeInternal:  {500, "request was not applied; see this sidecar's log for details"},
+	api.CodeNotLeader: {503, "another candidate is the leader, there is no leader, or this sidecar cannot confirm leadership"},
 	raftnode.NoLeader: {503, "request was not applied: the cluster has no Raft leader, or the leader is unreachable"},
 	raftnode.NoQuorum: {503, "request was not applied: the Raft leader could not reach a quorum"},
 	raftnode.NotReady: {503, "request was not applied: this sidecar has not joined the cluster or caught up yet"},
@@ -94,27 +94,27 @@ func codeLabel(c lease.Code) string { return cmp.Or(string(c), "ok") }
 
 // problem is an error to be returned to the caller. Only code is required.
 type problem struct {
-	code   lease.Code
-	detail string
-	param  string
-	lease  lease.ID      // for outcome_unknown, the lease ID with which to retry
-	result *lease.Result // result of the state machine, if any
-	names  []string      // lock names of a multi-lock request
-	reason string        // for lease_ended without a result, why the lease was terminated
-	why    string        // free text that accompanies reason
+	code           lease.Code
+	detail         string
+	param          string
+	lease          lease.ID      // for outcome_unknown, the lease ID with which to retry
+	result         *lease.Result // result of the state machine, if any
+	names          []string      // lock names of a multi-lock request
+	reason         string        // for lease_ended without a result, why the lease was terminated
+	releaseMessage string        // free text that accompanies reason
 
 	consulStatus int // overrides the status in Consul's API; 0 keeps the default
 }
 
 func (p *problem) toAPI(c codeInfo) *api.Problem {
 	out := &api.Problem{
-		Type: api.ProblemType + string(p.code), Code: string(p.code), Title: codeTitle(p.code), Status: c.status,
+		Type: api.ProblemTypePrefix + string(p.code), Code: string(p.code), Title: codeTitle(p.code), Status: c.status,
 		Retryable: c.retryable(),
 		Detail:    p.message(c), Param: p.param, Lease: string(p.lease),
 	}
 	r := p.result
 	if r == nil {
-		out.Reason, out.Why = p.reason, p.why
+		out.Reason, out.Message = p.reason, p.releaseMessage
 		return out
 	}
 	switch p.code {
@@ -124,13 +124,13 @@ func (p *problem) toAPI(c codeInfo) *api.Problem {
 		out.QueueLength = new(int(r.QueueLength))
 	case lease.StaleToken:
 		out.Holders = mapSlice(r.Holders, toHolderSummary)
-	case lease.ValueChanged:
+	case lease.VersionMismatch:
 		out.Version, out.Deleted = uint64(r.Version), r.Detail == lease.DetailValueDeleted
 	case lease.LeaseEnded:
 		if r.Reason != lease.NotEnded {
 			out.Reason, out.EndedAgo = r.Reason.String(), new(millis(r.EndedAgo))
 		}
-		out.Why = r.Message
+		out.Message = r.Message
 	}
 	return out
 }
@@ -211,11 +211,11 @@ func (p *problem) rejectionMessage() string {
 		return "this lease is still queued"
 	case r.Code == lease.StaleToken && r.Token != 0:
 		return "this lease holds the name under a different token, or is queued for it"
-	case r.Code == lease.ValueChanged && r.Version == 0:
+	case r.Code == lease.VersionMismatch && r.Version == 0:
 		return "request was not applied: the lock currently has no value; pass version=0 to create one"
-	case r.Code == lease.ValueChanged:
+	case r.Code == lease.VersionMismatch:
 		return fmt.Sprintf("request was not applied: the value is now at version %d; read it again before retrying", r.Version)
-	case r.Code == lease.ValuesFull:
+	case r.Code == lease.ValueQuotaExceeded:
 		return fmt.Sprintf("lock values are limited to %d bytes in total; delete unused values, "+
 			"or raise max_state_mib (values may use a quarter of it)", r.Max)
 	case len(p.names) > 1 && r.Code == lease.InvalidLimit:

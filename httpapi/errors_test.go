@@ -20,7 +20,7 @@ import (
 )
 
 type problemDocument struct {
-	Type, Code, Title, Detail, Param, Lease, Reason, Why string
+	Type, Code, Title, Detail, Param, Lease, Reason, Message string
 	Status                                               int
 	Retryable                                            bool
 	QueueLength                                          int              `json:"queue_length"`
@@ -48,7 +48,7 @@ func TestProblem_StateMachineRejections(t *testing.T) {
 		lease.NotHolder: 409, lease.TokenRequired: 409, lease.LeaseEnded: 410, lease.StaleToken: 412,
 		lease.LeaseMismatch: 422,
 		lease.LockHeld:      423, lease.WaitTimeout: 423, lease.RoundDone: 409, lease.RoundFailed: 409, lease.TooManyWaiters: 429,
-		lease.TooManyLeases: 429, lease.QuotaExceeded: 429, lease.ValueChanged: 412, lease.ValuesFull: 429,
+		lease.TooManyLeases: 429, lease.QuotaExceeded: 429, lease.VersionMismatch: 412, lease.ValueQuotaExceeded: 429,
 	}
 	for _, code := range httpapi.CodesIn(httpapi.LeaseCodes) {
 		switch code {
@@ -66,7 +66,7 @@ func TestProblem_StateMachineRejections(t *testing.T) {
 			method = "POST"
 		}
 		body := "lease=" + clientLeaseID
-		if code == lease.ValueChanged || code == lease.ValuesFull {
+		if code == lease.VersionMismatch || code == lease.ValueQuotaExceeded {
 			method, path, body = "PUT", "/v1/values/a", "value=x"
 		}
 		resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest(method, path, body))
@@ -96,7 +96,7 @@ func TestProblem_LockHeld_ListsHoldersWithoutLeaseIDs(t *testing.T) {
 			Holders: []lease.Holder{holder, gone}}}, nil
 	}
 	_, got := responseTo(t, node, formRequest("POST", "/v1/locks/deploy", ""))
-	const want = `"queue_length":1,"holders":[{"owner":"web-1","token":41,"limit":1,"held_ms":8200,"expires_in_ms":9100,"metadata":{}},{"owner":"cron","token":44,"limit":1,"held_ms":0,"expires_in_ms":60000,"metadata":{},"ended":"forced"}]}`
+	const want = `"queue_length":1,"holders":[{"owner":"web-1","token":41,"limit":1,"held_ms":8200,"expires_in_ms":9100,"metadata":{}},{"owner":"cron","token":44,"limit":1,"held_ms":0,"expires_in_ms":60000,"metadata":{},"end_reason":"force_released"}]}`
 	if !strings.HasSuffix(got, want) || strings.Contains(got, `"lease"`) {
 		t.Errorf("\n got %s\nwant …%s", got, want)
 	}
@@ -116,8 +116,8 @@ func TestProblem_LeaseEnded_ReportsReasonAndTime(t *testing.T) {
 	for _, r := range []*http.Request{formRequest("PUT", "/v1/locks/a", "lease="+clientLeaseID),
 		formRequest("GET", "/v1/leases/"+clientLeaseID, "")} {
 		resp := doRequest(t, h, r)
-		if d := decodeProblem(t, resp); resp.StatusCode != 410 || d.Reason != "forced" || d.EndedAgo != 1500 ||
-			d.Why != "stuck" || d.Retryable {
+		if d := decodeProblem(t, resp); resp.StatusCode != 410 || d.Reason != "force_released" || d.EndedAgo != 1500 ||
+			d.Message != "stuck" || d.Retryable {
 			t.Errorf("%d %+v", resp.StatusCode, d)
 		}
 	}

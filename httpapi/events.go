@@ -118,7 +118,7 @@ func (s *responseStream) sendNext(ctx context.Context, sub events.Subscription, 
 	if len(d.Events) == 0 {
 		id := sub.Position().String()
 		s.staleness = sub.Age()
-		s.encodeFrame("alive", id, &api.AliveEvent{Event: "alive", ID: id, Staleness: millis(s.staleness)})
+		s.encodeFrame("keepalive", id, &api.KeepAliveEvent{Event: "keepalive", ID: id, Staleness: millis(s.staleness)})
 	}
 	return s.send()
 }
@@ -235,7 +235,7 @@ func (s *responseStream) encodeEvent(h *events.Event) {
 	line := &api.ChangeEvent{
 		Event: ev.Kind.String(), ID: h.ID.String(), Kind: kindOf(ev.Space).name, Name: ev.Name, Owner: ev.Owner,
 		Token: orNull(uint64(ev.Token)),
-		At:    time.UnixMicro(ev.Wall), ViaNode: ev.Via, Why: ev.Message,
+		At:    time.UnixMicro(ev.Wall), ViaNode: ev.Via, Message: ev.Message,
 		ValueInfo: toValueInfo(ev.Version, ev.Size),
 	}
 	if ev.Space == lease.Elections {
@@ -245,7 +245,7 @@ func (s *responseStream) encodeEvent(h *events.Event) {
 	case lease.EventGranted:
 		line.Waited = new(millis(ev.Waited))
 	case lease.EventExpired:
-		line.Late = new(millis(ev.ExpiryDelay))
+		line.ExpiryDelay = new(millis(ev.ExpiryDelay))
 	case lease.EventDequeued:
 		line.Reason = ev.Reason.String()
 	}

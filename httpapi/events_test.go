@@ -181,9 +181,9 @@ func TestEventStream_DeliversEvents(t *testing.T) {
 	const tail = `,"at":"2026-11-24T09:30:00.000Z","via_node":"n1"`
 	lines := []string{
 		`{"event":"granted","id":"915.1",` + common("lock", "a") + `17` + tail + `,"waited_ms":1200}`,
-		`{"event":"forced","id":"915.2",` + common("election", "b") + `16` + tail + `,"value":"v","why":"stuck"}`,
-		`{"event":"expired","id":"915.3",` + common("lock", "c") + `15` + tail + `,"late_ms":30}`,
-		`{"event":"left","id":"915.4",` + common("lock", "a") + `null` + tail + `,"reason":"disconnected"}`,
+		`{"event":"force_released","id":"915.2",` + common("election", "b") + `16` + tail + `,"value":"v","message":"stuck"}`,
+		`{"event":"expired","id":"915.3",` + common("lock", "c") + `15` + tail + `,"expiry_delay_ms":30}`,
+		`{"event":"dequeued","id":"915.4",` + common("lock", "a") + `null` + tail + `,"reason":"disconnected"}`,
 	}
 	addr := serve(t, httpapi.Config{Node: nodeWithDeliveries(d)})
 	s := dialStream(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -306,8 +306,8 @@ func TestHistory_ReportsOwnerTimeAndReason(t *testing.T) {
 		first.Events[0].Ago > 3_700_000 {
 		t.Errorf("%v %s", err, body)
 	}
-	for _, part := range []string{`"name":"boss"`, `"waited_ms":2000,"held_ms":59000,"last_renewed_ago_ms":4000,"why":"stuck"`,
-		`"notable":[{"event":"forced"`, `"index":912`} {
+	for _, part := range []string{`"name":"boss"`, `"waited_ms":2000,"held_ms":59000,"last_renewed_ago_ms":4000,"message":"stuck"`,
+		`"abnormal_events":[{"event":"force_released"`, `"index":912`} {
 		if !strings.Contains(string(body), part) {
 			t.Errorf("%s is not in %s", part, body)
 		}
@@ -321,7 +321,7 @@ func TestForceRelease_RequiresAdmin(t *testing.T) {
 			nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})
-	const body = "reason=stuck&immediate=true"
+	const body = "message=stuck&immediate=true"
 	for _, path := range []string{"/v1/locks/a/holders/17", "/v1/elections/a/holders/17"} {
 		if resp := doRequest(t, api.Handler(), formRequest("DELETE", path, body)); resp.StatusCode != 403 || n.proposed() != 0 {
 			t.Errorf("%s at the front door: status %d", path, resp.StatusCode)
@@ -329,7 +329,7 @@ func TestForceRelease_RequiresAdmin(t *testing.T) {
 		resp := doRequest(t, api.AdminHandler(), formRequest("DELETE", path, body))
 		got, _ := io.ReadAll(resp.Body)
 		if resp.StatusCode != 200 ||
-			string(got) != `{"name":"a","state":"forced","owner":"web-0","token":17,"free_in_ms":8000}`+"\n" {
+			string(got) != `{"name":"a","state":"force_released","owner":"web-0","token":17,"free_in_ms":8000}`+"\n" {
 			t.Errorf("%s: status %d %s", path, resp.StatusCode, got)
 		}
 		if c := n.lastCommand(t); c.Op != lease.OpForceRelease || c.Name != "a" || c.Token != 17 || c.Message != "stuck" ||
@@ -342,7 +342,7 @@ func TestForceRelease_RequiresAdmin(t *testing.T) {
 	}
 	// In all other respects, an administrator is an ordinary caller.
 	resp := doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/locks/a/holders/17", ""))
-	if got, _ := io.ReadAll(resp.Body); resp.StatusCode != 400 || !strings.Contains(string(got), `"param":"reason"`) {
+	if got, _ := io.ReadAll(resp.Body); resp.StatusCode != 400 || !strings.Contains(string(got), `"param":"message"`) {
 		t.Errorf("without a reason: status %d %s", resp.StatusCode, got)
 	}
 	whatever := formRequest("DELETE", "/v1/locks/a/holders/17", body)

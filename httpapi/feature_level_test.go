@@ -15,13 +15,13 @@ import (
 )
 
 // listedEndpoints returns the endpoints that the index page lists.
-func listedEndpoints(t *testing.T, handler http.Handler) []api.Call {
+func listedEndpoints(t *testing.T, handler http.Handler) []api.Endpoint {
 	t.Helper()
-	var index api.Index
+	var index api.IndexResponse
 	if err := json.NewDecoder(doRequest(t, handler, formRequest("GET", "/", "")).Body).Decode(&index); err != nil {
 		t.Fatal(err)
 	}
-	return index.Calls
+	return index.Endpoints
 }
 
 // An endpoint or parameter without an entry in requiredLevel could be used before all nodes understand it. Until a
@@ -39,7 +39,7 @@ func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 		slices.Sort(calls)
 		file := fmt.Sprintf("calls-%d.txt", level)
 		if !slices.Equal(golden.Lines(t, file, calls), calls) {
-			t.Errorf("%s differs: if %s is released, new calls and parameters need a later level in since: see docs/design.md",
+			t.Errorf("%s differs: if %s is released, new calls and parameters need a later level in since: see docs/internals/design.md",
 				file, level.Release())
 		}
 	}
@@ -56,7 +56,7 @@ func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
 	handler := httpapi.New(httpapi.Config{Node: node}).Handler()
 	pipe := openPipeline(t, serve(t, httpapi.Config{Node: node}))
 	defer pipe.closeBody()
-	const line = `{"id":1,"do":"acquire","name":"a","round":"x"}`
+	const line = `{"id":1,"op":"acquire","name":"a","round":"x"}`
 	later := func(want int) {
 		t.Helper()
 		for param, r := range map[string]struct{ method, body string }{
@@ -68,7 +68,7 @@ func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
 		}
 		calls := listedEndpoints(t, handler)
 		lists := func(method, param string) bool {
-			return slices.ContainsFunc(calls, func(c api.Call) bool {
+			return slices.ContainsFunc(calls, func(c api.Endpoint) bool {
 				return c.Method == method && c.Path == "/v1/locks/{name}" && slices.Contains(c.Params, param)
 			})
 		}

@@ -25,7 +25,7 @@ func (k *resourceKind) hold(req *request) *problem {
 	req.params.wait = 0 // the timeouts below do not include the wait in the queue
 	slot, ok := k.acquireStreamSlot(req)
 	if !ok {
-		return &problem{code: api.SidecarFull}
+		return &problem{code: api.CodeTooManyRequests}
 	}
 	defer slot.Release()
 	arrived := req.api.clock.Boot()
@@ -169,7 +169,7 @@ func (h *holdStream) send(event *api.HoldEvent) error {
 func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
 	switch h.advance(state) {
 	case holdLost:
-		return &api.HoldEvent{Event: "lost", Reason: string(state.Lost), Why: state.Message}
+		return &api.HoldEvent{Event: "lost", Reason: string(state.Lost), Message: state.Message}
 	case holdGranted:
 		return h.withValidity(state, &api.HoldEvent{
 			Event: h.kind.holding, Lease: string(h.lease), Token: uint64(state.Token), TTL: millis(state.TTL),
@@ -186,7 +186,7 @@ func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
 	case h.inJeopardy:
 		return h.withValidity(state, &api.HoldEvent{Event: "jeopardy", Reason: string(jeopardyReason(state.RenewErr))})
 	}
-	return h.withValidity(state, &api.HoldEvent{Event: "alive"})
+	return h.withValidity(state, &api.HoldEvent{Event: "keepalive"})
 }
 
 // jeopardyReason returns why a hold in jeopardy was not renewed. last is the error code of the last renewal, or OK if
@@ -256,9 +256,9 @@ func toConnectedClient(k *locks.ActiveClient) api.ConnectedClient {
 	return out
 }
 
-func toLoss(l *locks.Loss) api.Loss {
-	return api.Loss{
+func toLoss(l *locks.Loss) api.LostGrant {
+	return api.LostGrant{
 		Kind: kindOf(l.Kind).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
-		Why: orNull(l.Message), NotRenewed: orNull(string(l.RenewErr)), LostAgo: millis(l.Ago),
+		Message: orNull(l.Message), RenewError: orNull(string(l.RenewErr)), LostAgo: millis(l.Ago),
 	}
 }

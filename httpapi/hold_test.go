@@ -181,11 +181,11 @@ func TestHoldStream_ReportsStateTransitions(t *testing.T) {
 		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":7499,"reason":"no_quorum"}`)
 		h.update(func(s *locks.HoldState) { s.RenewErr = raftnode.NoLeader }) // nothing new to report
 		h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 14*time.Second, lease.OK })
-		s.want(`{"event":"alive","at_ms":16461,"valid_for_ms":14000}`)
+		s.want(`{"event":"keepalive","at_ms":16461,"valid_for_ms":14000}`)
 		h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 6*time.Second, raftnode.NoLeader })
 		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":6000,"reason":"no_leader"}`)
-		h.update(func(s *locks.HoldState) { *s = locks.HoldState{Lost: "forced", Message: "stuck \"job\""} })
-		s.want(`{"event":"lost","reason":"forced","why":"stuck \"job\""}`)
+		h.update(func(s *locks.HoldState) { *s = locks.HoldState{Lost: "force_released", Message: "stuck \"job\""} })
+		s.want(`{"event":"lost","reason":"force_released","message":"stuck \"job\""}`)
 		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
 			t.Errorf("after the loss: %q %v", rest, err)
 		}
@@ -234,7 +234,7 @@ func TestHoldStream_Renewal_ReportedImmediately(t *testing.T) {
 	h.update(func(s *locks.HoldState) { s.ValidFor = 9 * time.Second }) // the client can compute this itself
 	h.update(func(s *locks.HoldState) { s.ValidFor = 20 * time.Second })
 	begin := time.Now()
-	s.want(`{"event":"alive","at_ms":0,"valid_for_ms":20000}`)
+	s.want(`{"event":"keepalive","at_ms":0,"valid_for_ms":20000}`)
 	if took := time.Since(begin); took > httpapi.HoldKeepAliveInterval/2 {
 		t.Errorf("alive event arrived after %v, want at most half the keep-alive interval", took)
 	}
@@ -253,7 +253,7 @@ func TestHoldStream_Idle_SendsKeepAlives(t *testing.T) {
 	s.line()
 	for range 3 {
 		begin := time.Now()
-		s.want(`{"event":"alive","at_ms":0,"valid_for_ms":990}`)
+		s.want(`{"event":"keepalive","at_ms":0,"valid_for_ms":990}`)
 		if took := time.Since(begin); took > 900*time.Millisecond {
 			t.Errorf("silent for %v", took)
 		}
@@ -541,7 +541,7 @@ func TestStreams_OneCaller_CannotExhaustLimit(t *testing.T) {
 // Event streams and blocking queries must not prevent other clients from acquiring locks.
 func TestWatches_AtLimit_HoldsStillAdmitted(t *testing.T) {
 	const connections = 64
-	n, begun := nodeWithHold(newFakeHold(locks.HoldState{Lost: "forced"})), make(chan struct{}, connections)
+	n, begun := nodeWithHold(newFakeHold(locks.HoldState{Lost: "force_released"})), make(chan struct{}, connections)
 	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 		begun <- struct{}{}
 		return fakeSubscription{make(chan events.Delivery)}, nil

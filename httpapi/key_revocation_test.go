@@ -200,7 +200,7 @@ func TestKey_Expired_IsRejectedAndClosesStreams(t *testing.T) {
 		if d := decodeProblem(t, resp); resp.StatusCode != 401 || !strings.Contains(d.Detail, "team expired at 2000-01-03T00:00:00Z") {
 			t.Errorf("after: %d %s", resp.StatusCode, d.Detail)
 		}
-		if want := "msg=refused key=team from=192.0.2.1 call=lock_get name=team-a code=unauthenticated"; !strings.Contains(
+		if want := "msg=rejected key=team from=192.0.2.1 op=lock_get name=team-a code=unauthenticated"; !strings.Contains(
 			audit.String(), want) {
 			t.Errorf("no %q in %s", want, audit.String())
 		}

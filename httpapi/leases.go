@@ -31,7 +31,7 @@ func releaseLease(req *request) *problem {
 	if _, p := req.execute(lease.Command{Op: lease.OpRevokeLease, Lease: req.params.lease}); p != nil {
 		return p
 	}
-	return req.reply(&api.LeaseReleased{Lease: string(req.params.lease), State: "released"})
+	return req.reply(&api.LeaseReleaseResponse{Lease: string(req.params.lease), State: "released"})
 }
 
 func getLease(req *request) *problem {

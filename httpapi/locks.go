@@ -127,7 +127,7 @@ func (k *resourceKind) history(req *request) *problem {
 		return p
 	}
 	return req.reply(&api.History{
-		Name: result.Info.Name, Events: mapSlice(result.History, toHistoryEvent), Notable: mapSlice(result.Abnormal, toHistoryEvent),
+		Name: result.Info.Name, Events: mapSlice(result.History, toHistoryEvent), AbnormalEvents: mapSlice(result.Abnormal, toHistoryEvent),
 		Index: result.Info.Index,
 	})
 }
@@ -144,12 +144,12 @@ func (k *resourceKind) claimCommand(req *request, op lease.Op) (lease.Command, *
 			"lease is required; pass the ID returned by acquire as lease=… or in the header "+leaseHeader)
 	}
 	c := lease.Command{Op: op, Space: k.space, Name: req.name, Lease: req.params.lease, Token: req.params.token,
-		NotStarted: req.params.trueFlags.has(pUnused)}
+		NotStarted: req.params.trueFlags.has(pNotStarted)}
 	if req.params.given.has(pValue) {
 		c.Value, c.Fields = req.params.value, lease.FieldValue
 	}
 	if req.params.given.has(pExit) {
-		c.ExitCode = &req.params.exit
+		c.ExitCode = &req.params.exitCode
 	}
 	return c, nil
 }
@@ -163,7 +163,7 @@ func (k *resourceKind) release(req *request) *problem {
 	if _, p := req.execute(c); p != nil {
 		return p
 	}
-	return req.reply(&api.Released{Name: c.Name, State: "released"})
+	return req.reply(&api.ReleaseResponse{Name: c.Name, State: "released"})
 }
 
 // forceRelease revokes the grant that has the token in the path, at an administrator's request. The former holder is
@@ -171,15 +171,15 @@ func (k *resourceKind) release(req *request) *problem {
 // deadline passes. With the immediate parameter it is available right away, which is unsafe.
 func (k *resourceKind) forceRelease(req *request) *problem {
 	if !req.admin && !req.keyRequired {
-		return &problem{code: api.Forbidden,
+		return &problem{code: api.CodeForbidden,
 			detail: "only administrators can release another client's grant; " +
 				"use the admin.sock socket in the sidecar's data directory, or sidelock release --force"}
 	}
-	if !req.params.given.has(pReason) {
-		return invalidParam(pReason, "reason is required and is reported to the former holder; pass reason=…")
+	if !req.params.given.has(pMessage) {
+		return invalidParam(pMessage, "reason is required and is reported to the former holder; pass reason=…")
 	}
 	out, p := req.execute(lease.Command{Op: lease.OpForceRelease, Space: k.space, Name: req.name, Token: req.params.token,
-		Message: req.params.reason, Immediate: req.params.trueFlags.has(pImmediate)})
+		Message: req.params.message, Immediate: req.params.trueFlags.has(pImmediate)})
 	if p != nil {
 		return p
 	}

@@ -81,7 +81,7 @@ func TestRemoveMember_Rejected_ReportsReason(t *testing.T) {
 		{raftnode.ErrNoSuchMember, 404, "no_such_member"},
 		{raftnode.ErrIsProxy, 409, "not_a_member"},
 		{raftnode.ErrLastVoter, 409, "last_voter"},
-		{raftnode.ErrWouldLoseQuorum, 409, "no_majority_left"},
+		{raftnode.ErrWouldLoseQuorum, 409, "would_lose_quorum"},
 		{&raftnode.Error{Code: raftnode.NoLeader, Detail: "nobody leads"}, 503, "no_leader"},
 		{&raftnode.Error{Code: raftnode.NoQuorum, Detail: "not in time"}, 503, "no_quorum"},
 		{&raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "perhaps"}, 504, "outcome_unknown"},

@@ -37,7 +37,7 @@ func TestMultiLock_HoldWithoutWait_WaitsOneMinute(t *testing.T) {
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: node}))
 	for wait, want := range map[string]time.Duration{"": time.Minute, `,"wait":"0s"`: 0, `,"wait":"5s"`: 5 * time.Second} {
-		c.send(`{"id":1,"do":"hold","names":["a","b"]` + wait + `}`)
+		c.send(`{"id":1,"op":"hold","names":["a","b"]` + wait + `}`)
 		c.wantResponse(1, 423)
 		if got := receive(t, waits); got != want {
 			t.Errorf("%s: waits for %v", wait, got)
@@ -57,19 +57,19 @@ func TestMultiLock_OneNameOutOfScope_IsForbidden(t *testing.T) {
 func TestMultiLock_Pipeline_AcceptsNames(t *testing.T) {
 	n := newFakeNode()
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"acquire","names":["b","a"],"lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"acquire","names":["b","a"],"lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, 201, "name", "a", "names", "[a b]")
 	if got := n.lastCommand(t); !slices.Equal(got.Names(), []string{"a", "b"}) {
 		t.Errorf("%v", got)
 	}
 	for line, code := range map[string]string{
-		`{"id":2,"do":"hold","names":["b","a"],"name":"a"}`:  "invalid_request",
-		`{"id":2,"do":"hold","names":["b","a"],"wait":"2m"}`: "invalid_wait",
-		`{"id":2,"do":"acquire","names":["a","a"]}`:          "invalid_name",
-		`{"id":2,"do":"renew","names":["a","b"]}`:            "invalid_request",
-		`{"id":2,"do":"hold","names":"a,b"}`:                 "invalid_name",
-		`{"id":2,"do":"hold","names":["a",5]}`:               "invalid_name",
-		`{"id":2,"do":"hold","names":["a,b","c"]}`:           "invalid_name",
+		`{"id":2,"op":"hold","names":["b","a"],"name":"a"}`:  "invalid_request",
+		`{"id":2,"op":"hold","names":["b","a"],"wait":"2m"}`: "invalid_wait",
+		`{"id":2,"op":"acquire","names":["a","a"]}`:          "invalid_name",
+		`{"id":2,"op":"renew","names":["a","b"]}`:            "invalid_request",
+		`{"id":2,"op":"hold","names":"a,b"}`:                 "invalid_name",
+		`{"id":2,"op":"hold","names":["a",5]}`:               "invalid_name",
+		`{"id":2,"op":"hold","names":["a,b","c"]}`:           "invalid_name",
 	} {
 		c.send(line)
 		c.wantResponse(2, 400, "code", code)

@@ -11,7 +11,7 @@ import (
 
 // livez reports that the process is responsive. It checks nothing else, so that a cluster problem does not cause
 // sidecars to be restarted.
-func livez(req *request) *problem { return req.reply(api.Live{Live: true}) }
+func livez(req *request) *problem { return req.reply(api.LivenessResponse{Live: true}) }
 
 // readyz reports whether this sidecar can grant locks. Unless quorum=1 is given, it succeeds even during a cluster
 // outage, which would otherwise remove the application from its load balancer. The parameter settled=1 paces a
@@ -24,7 +24,7 @@ func readyz(req *request) *problem {
 		return &problem{code: raftnode.Draining, detail: "this sidecar is shutting down"}
 	case !s.Ready:
 		return &problem{code: raftnode.NotReady, detail: s.NotReadyReason}
-	case req.params.trueFlags.has(pSettled) && s.RolloutBlocker != "":
+	case req.params.trueFlags.has(pStable) && s.RolloutBlocker != "":
 		return &problem{code: raftnode.NotReady, detail: "not settled yet: " + s.RolloutBlocker}
 	}
 	if req.params.trueFlags.has(pQuorum) {
@@ -32,7 +32,7 @@ func readyz(req *request) *problem {
 			return req.errToProblem(err)
 		}
 	}
-	return req.reply(api.Ready{Ready: true})
+	return req.reply(api.ReadinessResponse{Ready: true})
 }
 
 // leaderHealth reports to load balancers whether a candidate on this sidecar leads the election. It does not contact
@@ -40,9 +40,9 @@ func readyz(req *request) *problem {
 func leaderHealth(req *request) *problem {
 	token, validFor, leads := req.api.node.IsLeader(req.name)
 	if !leads {
-		return &problem{code: api.NotLeading}
+		return &problem{code: api.CodeNotLeader}
 	}
-	return req.reply(&api.Leading{Name: req.name, Leading: true, Token: uint64(token), ValidFor: millis(validFor)})
+	return req.reply(&api.LeaderHealthResponse{Name: req.name, Leading: true, Token: uint64(token), ValidFor: millis(validFor)})
 }
 
 func metricsPage(req *request) *problem {
@@ -83,11 +83,11 @@ func indexPage(req *request) *problem {
 		req.send(http.StatusSeeOther, nil)
 		return nil
 	}
-	return req.reply(&api.Index{
+	return req.reply(&api.IndexResponse{
 		Service: "sidelock", Version: req.api.config.Version, Node: req.api.nodeName[0], Docs: "/openapi.yaml",
-		Try: exampleCurl(req),
-		Calls: mapSlice(req.api.availableRoutes(), func(r *route) api.Call {
-			return api.Call{Method: r.method, Path: pathParameter.ReplaceAllString(r.path, "{$1}"), Does: r.description,
+		Example: exampleCurl(req),
+		Endpoints: mapSlice(req.api.availableRoutes(), func(r *route) api.Endpoint {
+			return api.Endpoint{Method: r.method, Path: pathParameter.ReplaceAllString(r.path, "{$1}"), Description: r.description,
 				Params: slices.DeleteFunc(r.params.names(), req.api.needsHigherLevel)}
 		}),
 	})
@@ -108,6 +108,10 @@ func exampleCurl(req *request) string {
 // pathParameter matches a parameter in a gin route pattern.
 var pathParameter = regexp.MustCompile(`[:*](\w+)`)
 
-func notFound(req *request) *problem { return &problem{code: api.NotFound} }
+func notFound(req *request) *problem { return &problem{code: api.CodeNotFound} }
 
-func methodNotAllowed(req *request) *problem { return &problem{code: api.MethodNotAllowed} }
+func notFoundOnOpsAddr(*request) *problem {
+	return &problem{code: api.CodeNotFound, detail: "this address serves only probes and metrics; the API is at --api-addr"}
+}
+
+func methodNotAllowed(req *request) *problem { return &problem{code: api.CodeMethodNotAllowed} }

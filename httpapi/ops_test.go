@@ -67,8 +67,8 @@ func readiness(t *testing.T) {
 		"slow majority, asked":    {func(n *fakeNode) { n.confirm = func(context.Context) error { return context.DeadlineExceeded } }, "/readyz?quorum=true", 503, "no_quorum"},
 		"not joined":              {func(n *fakeNode) { n.status.Ready, n.status.NotReadyReason = false, "not joined yet" }, "/readyz", 503, "not_ready"},
 		"not settled, not asked":  {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz", 200, ""},
-		"not settled, asked":      {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz?settled=1", 503, "not_ready"},
-		"settled":                 {func(*fakeNode) {}, "/readyz?settled=1", 200, ""},
+		"not settled, asked":      {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz?stable=1", 503, "not_ready"},
+		"stable":                  {func(*fakeNode) {}, "/readyz?stable=1", 200, ""},
 		"draining, though joined": {func(n *fakeNode) { n.status.Draining = true }, "/readyz", 503, "draining"},
 	} {
 		node := newFakeNode()
@@ -141,5 +141,13 @@ func TestOpsListener_ServesOnlyProbesForAnyHost(t *testing.T) {
 	if resp := doRequest(t, httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(),
 		formRequest("GET", "/metrics", "")); resp.StatusCode != 404 {
 		t.Errorf("/metrics without a source: %d", resp.StatusCode)
+	}
+}
+
+func TestNotFound_OnAPIAddress_DoesNotPointAtIt(t *testing.T) {
+	h := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
+	p := decodeProblem(t, doRequest(t, h, formRequest("GET", "/v1/lock/a", "")))
+	if p.Code != "not_found" || strings.Contains(p.Detail, "--api-addr") || !strings.Contains(p.Detail, "GET /") {
+		t.Errorf("got %s: %q, want not_found with a pointer to GET /", p.Code, p.Detail)
 	}
 }

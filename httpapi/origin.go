@@ -26,14 +26,14 @@ func newOriginChecker(names []string) originChecker {
 
 func (g originChecker) check(r *http.Request) *problem {
 	if !g.hostAllowed(r.Host) {
-		return &problem{code: api.HostNotAllowed}
+		return &problem{code: api.CodeHostNotAllowed}
 	}
 	return checkSameOrigin(r)
 }
 
 func checkSameOrigin(r *http.Request) *problem {
 	if isCrossOrigin(r) {
-		return &problem{code: api.CrossOrigin}
+		return &problem{code: api.CodeCrossOrigin}
 	}
 	return nil
 }

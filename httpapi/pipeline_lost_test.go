@@ -17,7 +17,7 @@ func TestPipeline_WaiterReleased_ReportsReason(t *testing.T) {
 		return hold, grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
 	hold.update(func(s *locks.HoldState) { s.ClaimState, s.Lost = lease.Absent, "released" })
 	c.wantResponse(1, 410, "code", "lease_ended", "reason", "released")

@@ -54,23 +54,23 @@ const (
 	classResume requestClass = -1 // already holds its lock; limited only by the Held limiter
 )
 
-// pipelineOperation describes an operation that a pipelined request can name in its "do" field.
+// pipelineOperation describes an operation that a pipelined request can name in its "op" field.
 type pipelineOperation struct {
 	class   requestClass
 	op      string                                     // op of the equivalent unary request, for metrics
-	params  paramSet                                   // accepted in addition to "id" and "do"
+	params  paramSet                                   // accepted in addition to "id" and "op"
 	start   func(*pipeline, *pipelineRequest) *problem // nil if the operation only needs a response
 	respond func(*pipeline, *pipelineRequest)          // writes the success response; nil if writeHold does
 }
 
 var pipelineOperations = map[string]*pipelineOperation{
-	"acquire": {classNewLock, "lock_acquire", acquireParams | newParamSet(pKind, pName, pNames), (*pipeline).startAcquire, (*pipeline).respondGrant},
-	"hold":    {classNewLock, "lock_hold", acquireParams | newParamSet(pKind, pName, pNames, pValue), (*pipeline).startHold, nil},
-	"resume":  {classResume, "lock_hold", newParamSet(pKind, pName, pNames, pLease, pOwner), (*pipeline).addResume, nil},
-	"renew":   {classExistingLock, "lock_renew", renewParams | newParamSet(pKind, pName), claimCommandStarter(lease.OpRenew), (*pipeline).respondGrant},
-	"release": {classExistingLock, "lock_release", releaseParams | newParamSet(pKind, pName), claimCommandStarter(lease.OpRelease), (*pipeline).respondRelease},
-	"alive":   {classRespondOnly, pipelineOp, 0, nil, (*pipeline).respondKeepAlive},
-	"cancel":  {classRespondOnly, pipelineOp, newParamSet(pCall), nil, (*pipeline).respondCancel},
+	"acquire":   {classNewLock, "lock_acquire", acquireParams | newParamSet(pKind, pName, pNames), (*pipeline).startAcquire, (*pipeline).respondGrant},
+	"hold":      {classNewLock, "lock_hold", acquireParams | newParamSet(pKind, pName, pNames, pValue), (*pipeline).startHold, nil},
+	"resume":    {classResume, "lock_hold", newParamSet(pKind, pName, pNames, pLease, pOwner), (*pipeline).addResume, nil},
+	"renew":     {classExistingLock, "lock_renew", renewParams | newParamSet(pKind, pName), claimCommandStarter(lease.OpRenew), (*pipeline).respondGrant},
+	"release":   {classExistingLock, "lock_release", releaseParams | newParamSet(pKind, pName), claimCommandStarter(lease.OpRelease), (*pipeline).respondRelease},
+	"keepalive": {classRespondOnly, pipelineOp, 0, nil, (*pipeline).respondKeepAlive},
+	"cancel":    {classRespondOnly, pipelineOp, newParamSet(pCall), nil, (*pipeline).respondCancel},
 }
 
 const pipelineOp = "pipeline"
@@ -117,7 +117,7 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 		auditLog: p.req.auditLog, start: time.Now()}, seq: seq, operation: unknownOperation, resourceKind: lockKind}
 	var prob *problem
 	if tooLong {
-		prob = &problem{code: api.BodyTooLarge, detail: "request was not applied: line is too long"}
+		prob = &problem{code: api.CodeBodyTooLarge, detail: "request was not applied: line is too long"}
 	} else {
 		prob = pr.parse(line)
 	}
@@ -161,7 +161,7 @@ func (pr *pipelineRequest) parse(line []byte) *problem {
 	case pr.params.id == 0:
 		return invalidRequest("id", "id is required and must be a positive integer; the response carries the same id")
 	case !known:
-		return invalidRequest("do", "do must be one of acquire, hold, resume, renew, release, alive or cancel")
+		return invalidRequest("op", "op must be one of acquire, hold, resume, renew, release, keepalive or cancel")
 	}
 	pr.operation = operation
 	return pr.checkParams()
@@ -185,7 +185,7 @@ func (pr *pipelineRequest) checkParams() *problem {
 			return invalidRequest("kind", "election requests do not accept names, limit, mode or round")
 		}
 		if pr.operation.class == classNewLock && !pr.operation.params.has(pValue) {
-			return invalidRequest("do", "use \"do\":\"hold\" to campaign in an election")
+			return invalidRequest("op", "use \"op\":\"hold\" to campaign in an election")
 		}
 	} else if pr.params.given.has(pValue) {
 		return invalidParam(pValue, "value is only valid for a candidate in an election")
@@ -276,7 +276,7 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 		limit = pr.api.limits.Held
 	}
 	prob := p.track(pr, limit)
-	if prob != nil && prob.code == api.SidecarFull && wait != 0 { // a free lock can be acquired without queueing
+	if prob != nil && prob.code == api.CodeTooManyRequests && wait != 0 { // a free lock can be acquired without queueing
 		pr.waitLimitProblem, wait = prob, 0
 		prob = p.track(pr, pr.api.limits.Held)
 	}

@@ -36,12 +36,12 @@ func (p *pipeline) respondGrant(pr *pipelineRequest) {
 }
 
 func (p *pipeline) respondKeepAlive(pr *pipelineRequest) {
-	p.writeResponse(pr, &api.PipelineAlive{ID: pr.params.id, Status: http.StatusOK, Holds: p.takeValidities(),
+	p.writeResponse(pr, &api.PipelineKeepAlive{ID: pr.params.id, Status: http.StatusOK, Holds: p.takeValidities(),
 		Draining: p.req.api.node.Draining()})
 }
 
 func (p *pipeline) respondCancel(pr *pipelineRequest) {
-	p.writeResponse(pr, &api.PipelineCancelled{ID: pr.params.id, Status: http.StatusOK, Found: p.cancel(pr.params.requestID)})
+	p.writeResponse(pr, &api.PipelineCancelResponse{ID: pr.params.id, Status: http.StatusOK, Found: p.cancel(pr.params.requestID)})
 }
 
 func (p *pipeline) respondRelease(pr *pipelineRequest) {
@@ -50,8 +50,8 @@ func (p *pipeline) respondRelease(pr *pipelineRequest) {
 		held.hold.MarkReleased()
 		p.untrack(held)
 	}
-	p.writeResponse(pr, &api.PipelineReleased{ID: pr.params.id, Status: http.StatusOK,
-		Released: api.Released{Name: pr.name, State: "released"}})
+	p.writeResponse(pr, &api.PipelineReleaseResponse{ID: pr.params.id, Status: http.StatusOK,
+		ReleaseResponse: api.ReleaseResponse{Name: pr.name, State: "released"}})
 }
 
 // writeResponse writes the success response to a request and records its metrics.
@@ -88,7 +88,7 @@ func (p *pipeline) writeProblem(pr *pipelineRequest, prob *problem) {
 
 // writeEvent writes an event about a request that is waiting for or holding its lock.
 func (p *pipeline) writeEvent(pr *pipelineRequest, event string, position int, reason, why string) {
-	p.out.encode(&api.PipelineEvent{ID: pr.params.id, Event: event, Position: position, Reason: reason, Why: why})
+	p.out.encode(&api.PipelineEvent{ID: pr.params.id, Event: event, Position: position, Reason: reason, Message: why})
 }
 
 // writeHold writes whatever has not yet been reported about a hold. If several requests use the same lease, only the
@@ -166,7 +166,7 @@ func (p *pipeline) writeLoss(pr *pipelineRequest, state *locks.HoldState) {
 	case lease.Code(state.Lost) == lease.RoundDone, lease.Code(state.Lost) == lease.RoundFailed:
 		p.writeProblem(pr, &problem{code: lease.Code(state.Lost)})
 	default:
-		p.writeProblem(pr, &problem{code: lease.LeaseEnded, reason: string(state.Lost), why: state.Message,
+		p.writeProblem(pr, &problem{code: lease.LeaseEnded, reason: string(state.Lost), releaseMessage: state.Message,
 			detail: "the lease was terminated before the lock was granted"})
 	}
 	p.closeHold(pr, holdDetached)
@@ -211,8 +211,8 @@ func (p *pipeline) checkHolds() {
 
 // takeValidities returns the remaining validity of the holds that were renewed since the previous call. Holds with
 // nearly the same validity share one entry.
-func (p *pipeline) takeValidities() []api.PipelineValid {
-	groups := []api.PipelineValid{}
+func (p *pipeline) takeValidities() []api.LeaseValidity {
+	groups := []api.LeaseValidity{}
 	byValidity := func(a, b *pipelineRequest) int { return cmp.Compare(a.safeDeadline, b.safeDeadline) }
 	for _, pr := range slices.SortedFunc(maps.Keys(p.renewed), byValidity) {
 		if pr.safeDeadline <= p.now {
@@ -220,10 +220,10 @@ func (p *pipeline) takeValidities() []api.PipelineValid {
 		}
 		valid := millis(pr.safeDeadline - p.now)
 		if last := len(groups) - 1; last < 0 || valid > groups[last].ValidFor+validityToleranceMillis {
-			groups = append(groups, api.PipelineValid{ValidFor: valid})
+			groups = append(groups, api.LeaseValidity{ValidFor: valid})
 		}
 		last := &groups[len(groups)-1]
-		last.Calls = append(last.Calls, pr.params.id)
+		last.RequestIDs = append(last.RequestIDs, pr.params.id)
 	}
 	clear(p.renewed)
 	return groups

@@ -83,19 +83,19 @@ func (c pipelineClient) wantResponse(id int, outcome any, fields ...any) {
 func TestPipeline_EachOperation_MatchesUnaryResponse(t *testing.T) {
 	n := newFakeNode()
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"acquire","name":"order-7","ttl":"30s","lease":"` + clientLeaseID + `","metadata":{"a":"b"}}`)
+	c.send(`{"id":1,"op":"acquire","name":"order-7","ttl":"30s","lease":"` + clientLeaseID + `","metadata":{"a":"b"}}`)
 	c.wantResponse(1, 201, "name", "order-7", "state", "held", "lease", clientLeaseID, "ttl_ms", 30000)
 	if got := n.lastCommand(t); got.Op != lease.OpAcquire || got.TTL != 30*time.Second || len(got.Metadata) != 1 {
 		t.Errorf("%+v", got)
 	}
-	c.send(`{"name":"order-7","lease":"` + clientLeaseID + `","do":"renew","id":2}`)
+	c.send(`{"name":"order-7","lease":"` + clientLeaseID + `","op":"renew","id":2}`)
 	c.wantResponse(2, 200, "state", "held")
-	c.send(`{"id":3,"do":"release","name":"order-7","lease":"` + clientLeaseID + `","unused":true}`)
+	c.send(`{"id":3,"op":"release","name":"order-7","lease":"` + clientLeaseID + `","not_started":true}`)
 	c.wantResponse(3, 200, "state", "released")
 	if got := n.lastCommand(t); got.Op != lease.OpRelease || !got.NotStarted {
 		t.Errorf("%+v", got)
 	}
-	c.send(`{"id":4,"do":"cancel","call":1}`)
+	c.send(`{"id":4,"op":"cancel","request_id":1}`)
 	c.wantResponse(4, 200, "found", false)
 	c.closeBody()
 	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
@@ -111,17 +111,17 @@ func TestPipeline_InvalidLine_RejectsOnlyThatRequest(t *testing.T) {
 	}{
 		{`nonsense`, "invalid_request", "", 0},
 		{`[]`, "invalid_request", "", 0},
-		{`{"id":5,"do":"acquire","name":"a"} x`, "invalid_request", "", 0},
-		{`{"do":"acquire","name":"a"}`, "invalid_request", "id", 0},
-		{`{"id":"5","do":"acquire","name":"a"}`, "invalid_request", "id", 0},
-		{`{"id":5,"do":"steal","name":"a"}`, "invalid_request", "do", 5},
-		{`{"id":5,"do":"acquire"}`, "invalid_request", "name", 5},
-		{`{"id":5,"do":"acquire","name":"/"}`, "invalid_name", "name", 5},
-		{`{"ttl":"15","id":5,"do":"acquire","name":"a"}`, "invalid_ttl", "ttl", 5},
-		{`{"id":5,"do":"acquire","name":"a","token":7}`, "invalid_request", "", 5},
-		{`{"id":5,"do":"acquire","name":"a","reason":"x"}`, "invalid_request", "reason", 5},
-		{`{"id":5,"do":"renew","name":"a"}`, "invalid_lease", "lease", 5},
-		{`{"id":5,"do":"acquire","name":"a","owner":"` + strings.Repeat("x", 20<<10) + `"}`, "body_too_large", "", 0},
+		{`{"id":5,"op":"acquire","name":"a"} x`, "invalid_request", "", 0},
+		{`{"op":"acquire","name":"a"}`, "invalid_request", "id", 0},
+		{`{"id":"5","op":"acquire","name":"a"}`, "invalid_request", "id", 0},
+		{`{"id":5,"op":"steal","name":"a"}`, "invalid_request", "op", 5},
+		{`{"id":5,"op":"acquire"}`, "invalid_request", "name", 5},
+		{`{"id":5,"op":"acquire","name":"/"}`, "invalid_name", "name", 5},
+		{`{"ttl":"15","id":5,"op":"acquire","name":"a"}`, "invalid_ttl", "ttl", 5},
+		{`{"id":5,"op":"acquire","name":"a","token":7}`, "invalid_request", "", 5},
+		{`{"id":5,"op":"acquire","name":"a","reason":"x"}`, "invalid_request", "reason", 5},
+		{`{"id":5,"op":"renew","name":"a"}`, "invalid_lease", "lease", 5},
+		{`{"id":5,"op":"acquire","name":"a","owner":"` + strings.Repeat("x", 20<<10) + `"}`, "body_too_large", "", 0},
 	} {
 		c.send(tc.line)
 		want := []any{"code", tc.code}
@@ -134,7 +134,7 @@ func TestPipeline_InvalidLine_RejectsOnlyThatRequest(t *testing.T) {
 		}
 		c.wantResponse(tc.id, status, want...)
 	}
-	c.send(`{"id":6,"do":"acquire","name":"a"}`)
+	c.send(`{"id":6,"op":"acquire","name":"a"}`)
 	c.wantResponse(6, 201)
 }
 
@@ -154,28 +154,28 @@ func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
 	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
 	go func() {
 		for i := range httpapi.MaxWaitingRequests + 1 {
-			line := fmt.Sprintf(`{"id":%d,"do":"acquire","name":"a","wait":"1h"}`, i+1)
+			line := fmt.Sprintf(`{"id":%d,"op":"acquire","name":"a","wait":"1h"}`, i+1)
 			if _, err := fmt.Fprintf(c.conn, "%x\r\n%s\n\r\n", len(line)+1, line); err != nil {
 				t.Error(err)
 				return
 			}
 		}
 	}()
-	c.wantResponse(httpapi.MaxWaitingRequests+1, 429, "code", "sidecar_full", "retry_after", 1)
+	c.wantResponse(httpapi.MaxWaitingRequests+1, 429, "code", "too_many_requests", "retry_after", 1)
 	if _, waiting, held := api.PipelineStats(); waiting != httpapi.MaxWaitingRequests || held != 0 {
 		t.Errorf("%d calls wait, and %d locks are held", waiting, held)
 	}
-	c.send(`{"id":99999,"do":"release","name":"b","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":99999,"op":"release","name":"b","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(99999, 200)
-	c.send(`{"id":7,"do":"acquire","name":"a","wait":"1h"}`)
+	c.send(`{"id":7,"op":"acquire","name":"a","wait":"1h"}`)
 	c.wantResponse(7, 429)
-	c.send(`{"id":99998,"do":"cancel","call":7}`)
+	c.send(`{"id":99998,"op":"cancel","request_id":7}`)
 	answers := []map[string]any{c.readFields(), c.readFields()} // in any order
 	slices.SortFunc(answers, func(a, b map[string]any) int { return int(a["id"].(float64) - b["id"].(float64)) })
 	if answers[0]["code"] != "wait_timeout" || answers[1]["found"] != true {
 		t.Errorf("%v", answers)
 	}
-	c.send(`{"id":7,"do":"acquire","name":"a","wait":"1h"}`, `{"id":7,"do":"acquire","name":"a","wait":"1h"}`)
+	c.send(`{"id":7,"op":"acquire","name":"a","wait":"1h"}`, `{"id":7,"op":"acquire","name":"a","wait":"1h"}`)
 	c.wantResponse(7, 429) // the limit is checked first
 	c.conn.Close()
 	refusals := 0
@@ -204,7 +204,7 @@ func TestPipeline_TooManyRunning_AppliesBackpressure(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	go func() {
 		for i := range calls {
-			c.send(fmt.Sprintf(`{"id":%d,"do":"renew","name":"a","lease":"%s"}`, i+1, clientLeaseID))
+			c.send(fmt.Sprintf(`{"id":%d,"op":"renew","name":"a","lease":"%s"}`, i+1, clientLeaseID))
 		}
 		c.closeBody()
 	}()
@@ -240,19 +240,19 @@ func TestPipeline_TooManyAcquires_StillReadsOtherRequests(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	defer close(goOn)
 	for i := range httpapi.MaxRunningPerPipeline {
-		c.send(fmt.Sprintf(`{"id":%d,"do":"acquire","name":"a"}`, i+1))
+		c.send(fmt.Sprintf(`{"id":%d,"op":"acquire","name":"a"}`, i+1))
 	}
-	c.send(`{"id":1001,"do":"acquire","name":"a"}`)
+	c.send(`{"id":1001,"op":"acquire","name":"a"}`)
 	c.wantResponse(1001, 429, "code", "overloaded")
-	c.send(`{"id":1002,"do":"hold","name":"a"}`)
+	c.send(`{"id":1002,"op":"hold","name":"a"}`)
 	c.wantResponse(1002, 429, "code", "overloaded")
-	c.send(`{"id":1003,"do":"alive"}`)
+	c.send(`{"id":1003,"op":"keepalive"}`)
 	c.wantResponse(1003, 200)
-	c.send(`{"id":1004,"do":"cancel","call":1}`)
+	c.send(`{"id":1004,"op":"cancel","request_id":1}`)
 	c.wantResponse(1004, 200)
-	c.send(`{"id":1005,"do":"renew","name":"b","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1005,"op":"renew","name":"b","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1005, 200)
-	c.send(`{"id":1006,"do":"release","name":"b","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1006,"op":"release","name":"b","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1006, 200)
 }
 
@@ -266,7 +266,7 @@ func TestPipeline_GrantNotSent_IsWithdrawn(t *testing.T) {
 	}
 	api := httpapi.New(httpapi.Config{Node: n})
 	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
-	c.send(`{"id":1,"do":"acquire","name":"a","ttl":"1h"}`)
+	c.send(`{"id":1,"op":"acquire","name":"a","ttl":"1h"}`)
 	want := receive(t, begun)
 	c.conn.Close()
 	if got := receive(t, n.withdrawn); got.Name != "a" || got.Lease != want.Lease || got.Attempt != want.Attempt ||
@@ -283,30 +283,30 @@ func TestPipeline_GrantPastItsDeadline_IsNotSent(t *testing.T) {
 		return out, nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
-	c.send(`{"id":1,"do":"acquire","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"acquire","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
 }
 
 func TestPipeline_HeldLock_FollowsItsLease(t *testing.T) {
 	h, clock := newFakeHold(waiting), new(manualClock)
 	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: clock}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued", "position", 2)
 	h.update(func(s *locks.HoldState) { s.Position = 1 })
 	c.wantResponse(1, "queued", "position", 1)
 	h.update(func(s *locks.HoldState) { *s = holding })
 	c.wantResponse(1, 201, "token", 17, "valid_for_ms", 14960)
-	c.send(`{"id":2,"do":"alive"}`)
-	c.wantResponse(2, 200, "holds", []any{map[string]any{"calls": []any{1}, "valid_for_ms": 14960}})
+	c.send(`{"id":2,"op":"keepalive"}`)
+	c.wantResponse(2, 200, "holds", []any{map[string]any{"request_ids": []any{1}, "valid_for_ms": 14960}})
 	clock.advance(time.Second)
-	c.send(`{"id":3,"do":"alive"}`)
+	c.send(`{"id":3,"op":"keepalive"}`)
 	c.wantResponse(3, 200, "holds", []any{})
 	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 7*time.Second, raftnode.NoQuorum })
 	c.wantResponse(1, "jeopardy", "reason", "no_quorum")
 	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 14*time.Second, lease.OK })
-	h.update(func(s *locks.HoldState) { s.ClaimState, s.Lost, s.Message = lease.Absent, "forced", "repairs" })
-	c.wantResponse(1, "lost", "reason", "forced", "why", "repairs")
-	c.send(`{"id":4,"do":"cancel","call":1}`)
+	h.update(func(s *locks.HoldState) { s.ClaimState, s.Lost, s.Message = lease.Absent, "force_released", "repairs" })
+	c.wantResponse(1, "lost", "reason", "force_released", "message", "repairs")
+	c.send(`{"id":4,"op":"cancel","request_id":1}`)
 	c.wantResponse(4, 200, "found", false)
 }
 
@@ -314,19 +314,19 @@ func TestPipeline_Candidate_BehavesLikeLockHold(t *testing.T) {
 	h := newFakeHold(waiting)
 	n := nodeWithHold(h)
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"hold","kind":"election","name":"boss","value":"10.0.0.1:80","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"hold","kind":"election","name":"boss","value":"10.0.0.1:80","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued", "position", 2)
 	if got := n.lastCommand(t); got.Space != lease.Elections || got.Name != "boss" || got.Value != "10.0.0.1:80" {
 		t.Errorf("%+v", got)
 	}
 	h.update(func(s *locks.HoldState) { *s = holding })
 	c.wantResponse(1, 201, "state", "leading", "token", 17)
-	c.send(`{"id":4,"do":"renew","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`) // as when there is no capacity to resume it
+	c.send(`{"id":4,"op":"renew","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`) // as when there is no capacity to resume it
 	c.wantResponse(4, 200, "state", "leading")
 	if got := n.lastCommand(t); got.Space != lease.Elections || got.Op != lease.OpRenew {
 		t.Errorf("%+v", got)
 	}
-	c.send(`{"id":2,"do":"release","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":2,"op":"release","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(2, 200, "state", "released")
 	if got := n.lastCommand(t); got.Space != lease.Elections || got.Op != lease.OpRelease {
 		t.Errorf("%+v", got)
@@ -334,7 +334,7 @@ func TestPipeline_Candidate_BehavesLikeLockHold(t *testing.T) {
 	receive(t, h.ended)
 	for _, wrong := range []string{`"hold","kind":"election","names":["a"]`, `"acquire","kind":"election","name":"boss"`, `"hold","kind":"election","name":"boss","limit":2`,
 		`"hold","name":"a","value":"v"`, `"renew","kind":"election","name":"boss","value":"v"`, `"resume","name":"a"`} {
-		c.send(`{"id":3,"do":` + wrong + `}`)
+		c.send(`{"id":3,"op":` + wrong + `}`)
 		c.wantResponse(3, 400)
 	}
 }
@@ -345,7 +345,7 @@ func TestPipeline_Resumes_AreBatched(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	var lines []string
 	for i := range 10 {
-		lines = append(lines, fmt.Sprintf(`{"id":%d,"do":"resume","name":"a","owner":"me","lease":"%s%d"}`, i+1, clientLeaseID, i))
+		lines = append(lines, fmt.Sprintf(`{"id":%d,"op":"resume","name":"a","owner":"me","lease":"%s%d"}`, i+1, clientLeaseID, i))
 	}
 	c.send(strings.Join(lines, "\n"))
 	for i := range lines {
@@ -372,7 +372,7 @@ func TestPipeline_Draining_ReportedInKeepAlive(t *testing.T) {
 	n := newFakeNode()
 	n.status.Draining = true
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"alive"}`)
+	c.send(`{"id":1,"op":"keepalive"}`)
 	c.wantResponse(1, 200, "draining", true)
 }
 
@@ -398,12 +398,12 @@ func TestPipeline_RequestWaits_SendsKeepAlives(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := pipelineClient{startStream(t, conn, "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")}
-		c.send(`{"id":1,"do":"acquire","name":"a","wait":"10m"}`)
+		c.send(`{"id":1,"op":"acquire","name":"a","wait":"10m"}`)
 		for range 10 {
 			if err := conn.SetReadDeadline(time.Now().Add(16 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
-			c.wantResponse(0, "alive")
+			c.wantResponse(0, "keepalive")
 		}
 	})
 }
@@ -423,13 +423,13 @@ func TestPipeline_WaitLimitReached_FreeLockIsGranted(t *testing.T) {
 	addr := serve(t, httpapi.Config{Node: n})
 	c := openPipeline(t, addr)
 	for i := range httpapi.MaxWaitingRequests {
-		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"hot","lease":"%s%d"}`, i+1, clientLeaseID, i))
+		c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"hot","lease":"%s%d"}`, i+1, clientLeaseID, i))
 		c.wantResponse(i+1, "queued")
 	}
-	c.send(`{"id":9001,"do":"hold","name":"free","lease":"` + clientLeaseID + `free"}`)
+	c.send(`{"id":9001,"op":"hold","name":"free","lease":"` + clientLeaseID + `free"}`)
 	c.wantResponse(9001, 201)
-	c.send(`{"id":9002,"do":"hold","name":"hot","lease":"` + clientLeaseID + `hot"}`)
-	c.wantResponse(9002, 429, "code", "sidecar_full")
+	c.send(`{"id":9002,"op":"hold","name":"hot","lease":"` + clientLeaseID + `hot"}`)
+	c.wantResponse(9002, 429, "code", "too_many_requests")
 }
 
 // This test covers the rules of ADR 10.
@@ -453,12 +453,12 @@ func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 		"the sidecar stops": {func(_ *testing.T, _ pipelineClient, n *fakeNode) { close(n.shutdown) },
 			"by sidecar, told true, latest true"},
 		"cancelled": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
-			c.send(`{"id":2,"do":"cancel","call":1}`)
+			c.send(`{"id":2,"op":"cancel","request_id":1}`)
 			c.wantResponse(1, "lost", "reason", "disconnected")
 			c.wantResponse(2, 200, "found", true)
 		}, "by client, told true, latest true"},
 		"released": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
-			c.send(`{"id":2,"do":"release","name":"a","lease":"` + clientLeaseID + `"}`)
+			c.send(`{"id":2,"op":"release","name":"a","lease":"` + clientLeaseID + `"}`)
 			c.wantResponse(2, 200)
 		}, "released"},
 	} {
@@ -467,7 +467,7 @@ func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 			n := nodeWithHold(h)
 			n.shutdown = make(chan struct{})
 			c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-			c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+			c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 			c.wantResponse(1, 201)
 			tc.end(t, c, n)
 			if got := receive(t, h.ended); got != tc.want {
@@ -481,7 +481,7 @@ func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 func TestPipeline_ClosedByLoadBalancer_WaiterStaysQueued(t *testing.T) {
 	h := newFakeHold(waiting)
 	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), "X-Forwarded-For: 10.0.0.7")
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
 	c.conn.Close()
 	if got, want := receive(t, h.ended), "by sidecar, told false, latest false"; got != want {
@@ -499,7 +499,7 @@ func TestPipeline_DisconnectBeforeGrant_WithdrawsOnlyOwnRequest(t *testing.T) {
 			return h, grantedResult(c), nil
 		}
 		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-		c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 		receive(t, begun)
 		c.conn.Close()
 		if got, want := receive(t, h.ended), "by client, told false, latest false"; got != want {
@@ -528,7 +528,7 @@ func TestPipeline_ShutdownWithoutLeader_ClosesQuickly(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: n})
 	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
 	for i := range holds {
-		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"order-%[1]d"}`, i+1))
+		c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"order-%[1]d"}`, i+1))
 		c.wantResponse(i+1, 201)
 	}
 	began := time.Now()
@@ -555,7 +555,7 @@ func TestPipeline_Shutdown_WaiterStaysQueued(t *testing.T) {
 	n := nodeWithHold(h)
 	n.shutdown = make(chan struct{})
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"hold","name":"a"}`)
+	c.send(`{"id":1,"op":"hold","name":"a"}`)
 	c.wantResponse(1, "queued")
 	close(n.shutdown)
 	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
@@ -580,7 +580,7 @@ func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
 		_, _ = io.WriteString(other, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		_, _ = other.Read(make([]byte, 1)) // it either gets a response or is evicted
 	}
-	c.send(`{"id":1,"do":"acquire","name":"a"}`)
+	c.send(`{"id":1,"op":"acquire","name":"a"}`)
 	c.wantResponse(1, 201)
 }
 
@@ -588,7 +588,7 @@ func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
 	ring, h := newKeyring(t, apitest.KeysFile), newFakeHold(holding)
 	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: ring})
 	c := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamKey)
-	c.send(`{"id":1,"do":"hold","name":"team-a"}`, `{"id":2,"do":"acquire","name":"another"}`)
+	c.send(`{"id":1,"op":"hold","name":"team-a"}`, `{"id":2,"op":"acquire","name":"another"}`)
 	answers := []string{c.line(), c.line()}
 	if all := strings.Join(answers, "\n"); !strings.Contains(all, `"id":1,"status":201`) ||
 		!strings.Contains(all, `"id":2,"status":403`) {
@@ -617,9 +617,9 @@ func TestPipeline_SameLeaseAgain_LatestRequestHolds(t *testing.T) {
 		return <-holds, grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: new(manualClock)}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
-	c.send(`{"id":2,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":2,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(2, "queued")
 	c.wantResponse(1, 504, "code", "outcome_unknown")
 	if got := receive(t, first.ended); got != "by client, told false, latest true" {
@@ -628,8 +628,8 @@ func TestPipeline_SameLeaseAgain_LatestRequestHolds(t *testing.T) {
 	first.update(func(s *locks.HoldState) { *s = holding })
 	second.update(func(s *locks.HoldState) { *s = holding })
 	c.wantResponse(2, 201)
-	c.send(`{"id":3,"do":"alive"}`)
-	c.wantResponse(3, 200, "holds", []any{map[string]any{"calls": []any{2}, "valid_for_ms": 14960}})
+	c.send(`{"id":3,"op":"keepalive"}`)
+	c.wantResponse(3, 200, "holds", []any{map[string]any{"request_ids": []any{2}, "valid_for_ms": 14960}})
 	if len(second.ended) > 0 {
 		t.Errorf("unexpected termination of the second hold: %s", <-second.ended)
 	}
@@ -647,8 +647,8 @@ func TestPipeline_OutOfOrderCompletion_LatestRequestHolds(t *testing.T) {
 		return second, grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"do":"hold","name":"a","wait":"1m","lease":"`+clientLeaseID+`"}`,
-		`{"id":2,"do":"hold","name":"a","lease":"`+clientLeaseID+`"}`)
+	c.send(`{"id":1,"op":"hold","name":"a","wait":"1m","lease":"`+clientLeaseID+`"}`,
+		`{"id":2,"op":"hold","name":"a","lease":"`+clientLeaseID+`"}`)
 	c.wantResponse(2, 201)
 	close(goOn)
 	c.wantResponse(1, 504, "code", "outcome_unknown")
@@ -662,9 +662,9 @@ func TestPipeline_OutOfOrderCompletion_LatestRequestHolds(t *testing.T) {
 func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
 	h := newFakeHold(waiting)
 	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
-	c.send(`{"id":2,"do":"cancel","call":1}`)
+	c.send(`{"id":2,"op":"cancel","request_id":1}`)
 	c.wantResponse(2, 200, "found", true) // the next response for request 1 is checked below
 	if got := receive(t, h.ended); got != "no longer waiting" {
 		t.Errorf("unexpected hold termination: %s", got)
@@ -677,7 +677,7 @@ func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
 func TestPipeline_SupersededByOtherConnection_Responds(t *testing.T) {
 	h := newFakeHold(waiting)
 	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
-	c.send(`{"id":1,"do":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
 	h.update(func(s *locks.HoldState) { s.Closing = true })
 	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
@@ -718,18 +718,18 @@ func TestPipeline_KeepAliveDuringPause_CountsFromRequest(t *testing.T) {
 		return grantedResult(c), nil
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
-	c.send(`{"id":1,"do":"hold","name":"a"}`)
+	c.send(`{"id":1,"op":"hold","name":"a"}`)
 	c.wantResponse(1, 201)
 	h.mu.Lock()
 	h.now.ValidFor = left
 	h.mu.Unlock()
 	receive(t, paused)
 	clock.advance(pause)
-	c.send(`{"id":2,"do":"alive"}`, `{"id":3,"do":"renew","name":"b","lease":"`+clientLeaseID+`"}`)
+	c.send(`{"id":2,"op":"keepalive"}`, `{"id":3,"op":"renew","name":"b","lease":"`+clientLeaseID+`"}`)
 	receive(t, read) // so the preceding line has been read too
 	close(goOn)
 	c.wantResponse(1, "jeopardy")
-	c.wantResponse(2, 200, "holds", []any{map[string]any{"calls": []any{1}, "valid_for_ms": (left - pause).Milliseconds()}})
+	c.wantResponse(2, 200, "holds", []any{map[string]any{"request_ids": []any{1}, "valid_for_ms": (left - pause).Milliseconds()}})
 }
 
 // A client that holds locks only briefly does not need to send keepalives.
@@ -743,9 +743,9 @@ func TestPipeline_NoKeepAlives_ForgetsClosedHolds(t *testing.T) {
 	}
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	for i := range calls {
-		c.send(fmt.Sprintf(`{"id":%d,"do":"hold","name":"a","lease":"%s"}`, 2*i+1, clientLeaseID))
+		c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"a","lease":"%s"}`, 2*i+1, clientLeaseID))
 		c.wantResponse(2*i+1, 201)
-		c.send(fmt.Sprintf(`{"id":%d,"do":"release","name":"a","lease":"%s"}`, 2*i+2, clientLeaseID))
+		c.send(fmt.Sprintf(`{"id":%d,"op":"release","name":"a","lease":"%s"}`, 2*i+2, clientLeaseID))
 		c.wantResponse(2*i+2, 200)
 	}
 	runtime.GC()

@@ -22,7 +22,7 @@ const scopeHeader = "Sidelock-Scope"
 // relayEvents relays a member's event stream to the client. It tries the members in turn for at most RequestTimeout.
 func relayEvents(req *request, ctx context.Context) *problem {
 	p := &problem{code: raftnode.NotReady,
-		detail: "this sidecar is an agent and could not reach a cluster member to relay events from; " +
+		detail: "this sidecar is a proxy and could not reach a cluster member to relay events from; " +
 			"try another sidecar, or retry shortly"}
 	deadline := time.Now().Add(RequestTimeout)
 	for _, member := range req.api.node.EventSources() {
@@ -38,7 +38,7 @@ func relayEvents(req *request, ctx context.Context) *problem {
 			return nil
 		case status == http.StatusTooManyRequests:
 			p = &problem{code: raftnode.Overloaded,
-				detail: "the cluster members have reached their limit on event streams for agents; " +
+				detail: "the cluster members have reached their limit on event streams for proxies; " +
 					"connect to a member directly, or retry shortly"}
 		}
 	}

@@ -70,12 +70,12 @@ func TestEvents_Proxy_RespondsLikeMember(t *testing.T) {
 		want := getEvents(nodeWithDeliveries(events.Delivery{State: snapshotWithLocks(t, 3000), ID: events.ID{Index: 914}},
 			events.Delivery{Events: []events.Event{event}}), "Accept", accept)
 		if got.Code != 200 || got.Body.String() != want.Body.String() || !strings.Contains(got.Body.String(), `"915.1"`) {
-			t.Errorf("%s: agent responded %d with %d bytes, want the member's %d bytes", accept, got.Code, got.Body.Len(),
+			t.Errorf("%s: proxy responded %d with %d bytes, want the member's %d bytes", accept, got.Code, got.Body.Len(),
 				want.Body.Len())
 		}
 		for _, name := range []string{"Content-Type", "Sidelock-Index", "Sidelock-Node"} {
 			if g, w := got.Header().Get(name), want.Header().Get(name); g != w || g == "" {
-				t.Errorf("%s: %s is %q at the agent and %q at the member", accept, name, g, w)
+				t.Errorf("%s: %s is %q at the proxy and %q at the member", accept, name, g, w)
 			}
 		}
 	}
@@ -127,7 +127,7 @@ func withSimulatedProxy(t *testing.T, sub func() events.Subscription,
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
 		f(t, newProxyNode(func(ctx context.Context, _ string) (net.Conn, error) {
-			return network.Host("agent").Dial(ctx, "member:1")
+			return network.Host("proxy").Dial(ctx, "member:1")
 		}, "member"), network)
 	})
 }
@@ -153,7 +153,7 @@ func TestEvents_StaleMember_ClosesProxyStream(t *testing.T) {
 		if took := time.Since(begun); took > 2*httpapi.EventsKeepAliveInterval {
 			t.Errorf("stream closed after %v, outside the expected time", took)
 		}
-		if events, signs := strings.Count(w.Body.String(), "granted"), strings.Count(w.Body.String(), "alive"); events != 3 ||
+		if events, signs := strings.Count(w.Body.String(), "granted"), strings.Count(w.Body.String(), "keepalive"); events != 3 ||
 			signs != 1 {
 			t.Errorf("%d events and %d signs of life: %s", events, signs, w.Body)
 		}
@@ -164,13 +164,13 @@ func TestEvents_StaleMember_ClosesProxyStream(t *testing.T) {
 func TestEvents_UnreachableMember_ClosesProxyStream(t *testing.T) {
 	sub := func() events.Subscription { return fakeSubscription{make(chan events.Delivery)} } // only keepalives
 	withSimulatedProxy(t, sub, func(t *testing.T, agent *fakeNode, network *simnet.Net) {
-		time.AfterFunc(time.Minute, func() { network.Partition("agent", "member") })
+		time.AfterFunc(time.Minute, func() { network.Partition("proxy", "member") })
 		begun := time.Now()
 		w := getEvents(agent)
 		if took := time.Since(begun); took < time.Minute || took > time.Minute+2*httpapi.EventsKeepAliveInterval {
 			t.Errorf("stream closed after %v, outside the expected time", took)
 		}
-		if n := strings.Count(w.Body.String(), "alive"); n < 3 {
+		if n := strings.Count(w.Body.String(), "keepalive"); n < 3 {
 			t.Errorf("%d signs of life: %s", n, w.Body)
 		}
 		network.HealAll()
@@ -198,7 +198,7 @@ func TestEvents_AllMembersUnreachable_RespondsInTime(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := dialing.Load(); n > 0 {
-			t.Errorf("the agent still dials %d members", n)
+			t.Errorf("the proxy still dials %d members", n)
 		}
 	})
 }

@@ -136,7 +136,7 @@ func (req *request) countRequest() *problem {
 	req.ticket, withinLimit = req.api.limits.Requests.Force(req.caller)
 	if req.overLimit = !withinLimit; req.overLimit && !req.route.exemptFromLimit() {
 		req.gin.Writer.Header().Set("Connection", "close")
-		return &problem{code: api.SidecarFull}
+		return &problem{code: api.CodeTooManyRequests}
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ func (req *request) reserveListMemory() *problem {
 func (req *request) acquireSlot(l *admission.Limiter, detail string) (admission.Ticket, *problem) {
 	ticket, ok := l.Acquire(req.caller)
 	if !ok {
-		return ticket, &problem{code: api.SidecarFull, detail: detail}
+		return ticket, &problem{code: api.CodeTooManyRequests, detail: detail}
 	}
 	return ticket, nil
 }
@@ -224,7 +224,7 @@ func (req *request) handlePanic(cause any) lease.Code {
 		panic(cause)
 	}
 	req.api.log.Error("recovered from panic in handler", "op", req.route.op, "cause", cause, "stack", string(debug.Stack()))
-	p := req.abortProblem(api.Internal)
+	p := req.abortProblem(api.CodeInternal)
 	if !req.gin.Writer.Written() {
 		req.reject(p)
 	}
@@ -301,7 +301,7 @@ func (req *request) propose(ctx context.Context, c lease.Command) (out locks.Tim
 	req.audit.record(&out, err)
 	if c.Op == lease.OpForceRelease && err == nil && out.Code == lease.OK {
 		req.api.log.Info("forced release", kindOf(c.Space).name, c.Name, "owner", out.Owner, "fencing_token", uint64(out.Token),
-			"reason", c.Message, "immediate", c.Immediate, "key", req.key.Name)
+			"message", c.Message, "immediate", c.Immediate, "key", req.key.Name)
 	}
 	return out, err
 }
@@ -370,7 +370,7 @@ func (req *request) setReadHeaders(info locks.ReadInfo) {
 
 // keyRevokedProblem returns the problem for a blocking request whose API key was revoked or changed.
 func (req *request) keyRevokedProblem() *problem {
-	p := req.abortProblem(api.Unauthenticated)
+	p := req.abortProblem(api.CodeUnauthenticated)
 	p.detail = "the API key expired, was removed, or had its permissions changed while the request was waiting"
 	return p
 }
@@ -395,5 +395,5 @@ func (req *request) errToProblem(err error) *problem {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return req.abortProblem(raftnode.NoQuorum)
 	}
-	return req.abortProblem(api.Internal)
+	return req.abortProblem(api.CodeInternal)
 }

@@ -25,7 +25,7 @@ func TestPropose_KeyMissingVerb_SubmitsNothing(t *testing.T) {
 		q := &request{api: &API{}, permissions: permissions{keyRequired: true, key: &keys.Key{Verbs: c.has}}}
 		_, err := q.propose(t.Context(), c.command)
 		refused, ok := errors.AsType[*raftnode.Error](err)
-		if !ok || refused.Code != api.Forbidden || q.proposed {
+		if !ok || refused.Code != api.CodeForbidden || q.proposed {
 			t.Errorf("operation %d with %s: %v", c.command.Op, c.has, err)
 		}
 	}

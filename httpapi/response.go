@@ -47,15 +47,15 @@ func (req *request) reject(p *problem) {
 	c, known := codeInfos[p.code]
 	if !known {
 		req.api.log.Error("no HTTP status defined for error code", "op", req.route.op, "code", string(p.code))
-		p = req.abortProblem(api.Internal)
+		p = req.abortProblem(api.CodeInternal)
 		c = codeInfos[p.code]
 	}
 	h := req.gin.Writer.Header()
 	switch p.code {
-	case api.Unauthenticated:
+	case api.CodeUnauthenticated:
 		h["Www-Authenticate"] = bearerChallenge
 		h["Connection"] = []string{"close"} // do not spend time on anything else that the caller has sent
-	case api.Forbidden:
+	case api.CodeForbidden:
 		req.api.log.Debug("rejected unauthorized request", "op", req.route.op, "key", req.key.Name,
 			"from", req.httpReq.RemoteAddr)
 	}
@@ -240,15 +240,15 @@ func toCandidacy(name string, out locks.TimedResult) any {
 	return c
 }
 
-func toForceReleased(name string, out *locks.TimedResult) *api.Forced {
-	return &api.Forced{Name: name, State: "forced", Owner: out.Owner, Token: uint64(out.Token),
+func toForceReleased(name string, out *locks.TimedResult) *api.ForceReleaseResponse {
+	return &api.ForceReleaseResponse{Name: name, State: "force_released", Owner: out.Owner, Token: uint64(out.Token),
 		FreeIn: millis(out.FreeIn)}
 }
 
 func toLeaseGrant(out *locks.TimedResult) *api.LeaseGrant {
 	return &api.LeaseGrant{
 		Lease: string(out.Lease), Owner: out.Owner, TTL: millis(out.TTL), ValidFor: millis(out.ValidFor),
-		Places: toClaims(out.Claims),
+		Claims: toClaims(out.Claims),
 	}
 }
 
@@ -256,16 +256,16 @@ func toLease(id lease.ID, info *lease.Result) *api.Lease {
 	return &api.Lease{
 		Lease: string(id), Explicit: info.Explicit, Owner: info.Owner, TTL: millis(info.TTL),
 		ExpiresIn: millis(info.Remaining),
-		Metadata:  toMetadata(info.Metadata), Places: toClaims(info.Claims),
+		Metadata:  toMetadata(info.Metadata), Claims: toClaims(info.Claims),
 	}
 }
 
-func toClaims(list []lease.Claim) (claims api.Places) {
+func toClaims(list []lease.Claim) (claims api.Claims) {
 	for _, p := range list {
-		held := api.Held{Name: p.Name, Token: uint64(p.Token)}
+		held := api.HeldClaim{Name: p.Name, Token: uint64(p.Token)}
 		switch {
 		case p.State == lease.Waiting:
-			claims.Waits = append(claims.Waits, api.Waits{Kind: kindOf(p.Space).name, Name: p.Name, Position: int(p.Position)})
+			claims.Waiting = append(claims.Waiting, api.PendingClaim{Kind: kindOf(p.Space).name, Name: p.Name, Position: int(p.Position)})
 		case p.State != lease.Holding:
 		case p.Space == lease.Elections:
 			claims.Elections = append(claims.Elections, held)
@@ -281,7 +281,7 @@ func toHolderSummary(h *lease.Holder) api.Holder {
 	return api.Holder{
 		Owner: h.Owner, Token: uint64(h.Token), Limit: orNull(int(h.Limit)), HeldFor: heldFor(h),
 		ExpiresIn: millis(h.ExpiresIn),
-		Metadata:  toMetadata(h.Metadata), Ended: endReason(h),
+		Metadata:  toMetadata(h.Metadata), EndReason: endReason(h),
 	}
 }
 
@@ -293,12 +293,12 @@ func heldFor(h *lease.Holder) api.Milliseconds {
 
 func toHolderDetail(h *lease.Holder) api.Holder {
 	out := toHolderSummary(h)
-	out.Provenance = new(toGrantInfo(h))
+	out.GrantInfo = new(toGrantInfo(h))
 	return out
 }
 
-func toGrantInfo(h *lease.Holder) api.Provenance {
-	return api.Provenance{GrantedAt: time.UnixMicro(h.GrantedWall), LastRenewedAgo: millis(h.LastRenewed), ViaNode: h.Via}
+func toGrantInfo(h *lease.Holder) api.GrantInfo {
+	return api.GrantInfo{GrantedAt: time.UnixMicro(h.GrantedWall), LastRenewedAgo: millis(h.LastRenewed), ViaNode: h.Via}
 }
 
 // endReason returns why the grant was terminated for a former holder whose claim still blocks the lock. It returns ""
@@ -331,18 +331,18 @@ func toLock(info *lease.ResourceInfo) api.Lock {
 }
 
 func toRound(r *lease.Round) *api.Round {
-	out := &api.Round{Name: r.Name, State: r.State.String(), Run: r.Run, Owner: r.Owner, ViaNode: r.Via,
-		BeganAt: time.UnixMicro(r.StartedAt), FailedOn: r.PreviousOwner}
+	out := &api.Round{Name: r.Name, State: r.State.String(), Attempt: r.Run, Owner: r.Owner, ViaNode: r.Via,
+		StartedAt: time.UnixMicro(r.StartedAt), PreviousOwner: r.PreviousOwner}
 	finishedAt := time.Now()
 	if r.State != lease.Running {
 		finishedAt = time.UnixMicro(r.EndedAt)
 	}
-	out.Took = millis(finishedAt.Sub(out.BeganAt))
+	out.Duration = millis(finishedAt.Sub(out.StartedAt))
 	if r.State == lease.Done || r.State == lease.Failed {
-		out.Exit = new(int(r.ExitCode))
+		out.ExitCode = new(int(r.ExitCode))
 	}
 	if r.NextDue != 0 {
-		out.NextAt = new(time.UnixMicro(r.NextDue))
+		out.NextRunAt = new(time.UnixMicro(r.NextDue))
 	}
 	return out
 }
@@ -360,7 +360,7 @@ func toElection(info *lease.ResourceInfo) api.Election {
 		h := &info.Holders[0]
 		e.Leader = &api.Leader{
 			Owner: h.Owner, Value: h.Value, Token: uint64(h.Token), HeldFor: heldFor(h), ExpiresIn: millis(h.ExpiresIn),
-			Metadata: toMetadata(h.Metadata), Provenance: toGrantInfo(h), Ended: endReason(h),
+			Metadata: toMetadata(h.Metadata), GrantInfo: toGrantInfo(h), EndReason: endReason(h),
 		}
 	}
 	return e
@@ -377,10 +377,10 @@ func toElectionSummary(info *lease.ResourceInfo) api.Election {
 	return e
 }
 
-func toHistoryEvent(p *lease.Event) api.Past {
+func toHistoryEvent(p *lease.Event) api.HistoryEvent {
 	at := time.UnixMicro(p.Wall)
-	out := api.Past{
-		Event: p.Kind.String(), Owner: p.Owner, Token: uint64(p.Token), At: at, ViaNode: p.Via, Why: p.Message,
+	out := api.HistoryEvent{
+		Event: p.Kind.String(), Owner: p.Owner, Token: uint64(p.Token), At: at, ViaNode: p.Via, Message: p.Message,
 		// Use this sidecar's wall clock, because cluster time stands still while there is no Raft leader.
 		Ago:       millis(time.Since(at)),
 		ValueInfo: toValueInfo(p.Version, p.Size),

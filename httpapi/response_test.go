@@ -70,8 +70,8 @@ func TestResponses_Commands_MatchDocumentation(t *testing.T) {
 		{"POST /v1/elections/boss", standing, 200, `{"name":"boss","state":"standby","lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","value":"v","token":null,"ttl_ms":15000,"valid_for_ms":14960,"position":2}`},
 		{"PUT /v1/elections/boss", standing, 200, `{"name":"boss","state":"standby","lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","value":"v","token":null,"ttl_ms":15000,"valid_for_ms":14960,"position":2}`},
 		{"DELETE /v1/elections/boss", lease.Result{Index: 7}, 200, `{"name":"boss","state":"released"}`},
-		{"POST /v1/leases", kept, 201, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"locks":[],"elections":[],"waits":[]}`},
-		{"PUT /v1/leases/" + string(generatedLeaseID), full, 200, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waits":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
+		{"POST /v1/leases", kept, 201, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"locks":[],"elections":[],"waiting":[]}`},
+		{"PUT /v1/leases/" + string(generatedLeaseID), full, 200, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","owner":"web-0","ttl_ms":15000,"valid_for_ms":14960,"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waiting":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
 		{"DELETE /v1/leases/" + string(generatedLeaseID), lease.Result{Index: 7}, 200, `{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","state":"released"}`},
 	} {
 		method, target, _ := strings.Cut(tc.call, " ")
@@ -105,7 +105,7 @@ func TestResponses_Queries_MatchDocumentation(t *testing.T) {
 	const (
 		h1 = `{"owner":"web-1","token":41,"limit":1,"held_ms":8200,"expires_in_ms":9100,"metadata":{},"granted_at":"2125-11-22T21:00:00.042Z","last_renewed_ago_ms":3100,"via_node":"n1"}`
 		h2 = `{"owner":"web-3","token":43,"limit":null,"held_ms":0,"expires_in_ms":0,"metadata":{"build":"7\"é"},"granted_at":"2125-11-22T21:00:00.042Z","last_renewed_ago_ms":0,"via_node":"n2"}`
-		h3 = `{"owner":"cron","token":44,"limit":1,"held_ms":0,"expires_in_ms":60000,"metadata":{},"granted_at":"2125-11-22T21:00:00.042Z","last_renewed_ago_ms":0,"via_node":"n2","ended":"forced"}`
+		h3 = `{"owner":"cron","token":44,"limit":1,"held_ms":0,"expires_in_ms":60000,"metadata":{},"granted_at":"2125-11-22T21:00:00.042Z","last_renewed_ago_ms":0,"via_node":"n2","end_reason":"force_released"}`
 		q  = `"queue":[{"owner":"web-2","limit":1,"waited_ms":1200},{"owner":"web-4","limit":null,"waited_ms":0}]`
 		l  = `{"owner":"web-1","value":"http://x","token":41,"held_ms":8200,"expires_in_ms":9100,"metadata":{},"granted_at":"2125-11-22T21:00:00.042Z","last_renewed_ago_ms":3100,"via_node":"n1"}`
 	)
@@ -118,13 +118,13 @@ func TestResponses_Queries_MatchDocumentation(t *testing.T) {
 		{"/v1/locks/deploy/holders/41", lease.QueryResult{Info: lock}, h1},
 		{"/v1/locks/deploy", lease.QueryResult{Info: free}, `{"name":"deploy","state":"free","limit":null,"holders":[],"queue":[],"index":0}`},
 		{"/v1/locks", lease.QueryResult{Infos: []lease.ResourceInfo{*lock, *free}, Next: "deploy"}, `{"locks":[{"name":"deploy","state":"held","limit":1,"holders":[` + h1 + "," + h2 + "," + h3 + `],"holder_count":3,"queue_length":2,"index":913},{"name":"deploy","state":"free","limit":null,"holders":[],"holder_count":0,"queue_length":0,"index":0}],"next":"deploy"}`},
-		{"/v1/locks/job", lease.QueryResult{Info: job}, `{"name":"job","state":"free","limit":null,"holders":[],"queue":[],"round":{"name":"mon","state":"failed","exit":3,"run":2,"owner":"web-1","via_node":"n1","began_at":"2125-11-22T21:00:00.042Z","took_ms":5,"next_at":"2125-11-22T21:00:00.042Z","failed_on":"web-0"},"index":0}`},
+		{"/v1/locks/job", lease.QueryResult{Info: job}, `{"name":"job","state":"free","limit":null,"holders":[],"queue":[],"round":{"name":"mon","state":"failed","exit_code":3,"attempt":2,"owner":"web-1","via_node":"n1","started_at":"2125-11-22T21:00:00.042Z","duration_ms":5,"next_run_at":"2125-11-22T21:00:00.042Z","previous_owner":"web-0"},"index":0}`},
 		{"/v1/locks", lease.QueryResult{}, `{"locks":[],"next":null}`},
 		{"/v1/elections/boss", lease.QueryResult{Info: election}, `{"name":"boss","leader":` + l + `,"candidates":[{"owner":"web-2","value":"http://y","waited_ms":1200,"metadata":{},"via_node":"n3"}],"index":913}`},
 		{"/v1/elections/boss", lease.QueryResult{Info: &lease.ResourceInfo{Name: "boss"}}, `{"name":"boss","leader":null,"candidates":[],"index":0}`},
 		{"/v1/elections", lease.QueryResult{Infos: []lease.ResourceInfo{*election}}, `{"elections":[{"name":"boss","leader":` + l + `,"candidate_count":1,"index":913}],"next":null}`},
 		{"/v1/leases/" + string(generatedLeaseID), lease.QueryResult{Lease: &lease.Result{Explicit: true, Owner: "web-0", TTL: 15 * time.Second, Remaining: 9 * time.Second, Metadata: pairs, Claims: sampleClaims}},
-			`{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","explicit":true,"owner":"web-0","ttl_ms":15000,"expires_in_ms":9000,"metadata":{"build":"7\"é"},"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waits":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
+			`{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","explicit":true,"owner":"web-0","ttl_ms":15000,"expires_in_ms":9000,"metadata":{"build":"7\"é"},"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waiting":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
 	} {
 		node := newFakeNode()
 		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
@@ -140,7 +140,7 @@ func TestResponses_Queries_MatchDocumentation(t *testing.T) {
 }
 
 func TestGetCluster_ReturnsLastKnownState(t *testing.T) {
-	const cluster = `{"id":"c-1","name":null,"node":{"name":"n1","id":"id-1","role":"voter","version":"1.0.0","data_dir":null,"troubles":[]},"members":[{"name":"n1","id":"id-1","address":"127.0.0.1:5626","role":"voter","zone":"a","healthy":true,"last_contact_ms":0,"version":"1.0.0"},{"name":"n2","id":"id-2","address":null,"role":"voter","zone":null,"healthy":false,"last_contact_ms":null,"version":null}],"raft_leader":{"name":"n1","id":"id-1","address":"127.0.0.1:5626"},"term":3,"commit_index":913,"applied_index":912,"failure_tolerance":0,"feature_level":1,"health":{"state":"at_risk","says":"at risk","grants":true,"causes":["n2 is away"],"notes":[]}}`
+	const cluster = `{"id":"c-1","name":null,"node":{"name":"n1","id":"id-1","role":"voter","version":"1.0.0","data_dir":null,"alarms":[]},"members":[{"name":"n1","id":"id-1","address":"127.0.0.1:5626","role":"voter","zone":"a","healthy":true,"last_contact_ms":0,"version":"1.0.0"},{"name":"n2","id":"id-2","address":null,"role":"voter","zone":null,"healthy":false,"last_contact_ms":null,"version":null}],"raft_leader":{"name":"n1","id":"id-1","address":"127.0.0.1:5626"},"term":3,"commit_index":913,"applied_index":912,"failure_tolerance":0,"feature_level":1,"health":{"state":"degraded","message":"at risk","available":true,"causes":["n2 is away"],"notes":[]}}`
 	node := newFakeNode()
 	if resp, got := responseTo(t, node, formRequest("GET", "/v1/cluster?consistency=local", "")); got != cluster ||
 		resp.Header.Get("Sidelock-Index") != "912" {

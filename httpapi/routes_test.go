@@ -193,7 +193,7 @@ func TestRoutes_Operations_AreUnique(t *testing.T) {
 // If a field were missing, Go programs could not send that parameter.
 func TestPipelineRequest_Fields_MatchParameters(t *testing.T) {
 	var fields []string
-	for field := range reflect.ValueOf(api.PipelineCall{}).Fields() {
+	for field := range reflect.ValueOf(api.PipelineRequest{}).Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		fields = append(fields, name)
 	}

@@ -310,9 +310,9 @@ func TestIndex_ExampleMatchesListener(t *testing.T) {
 	server := serveTLS(t, httpapi.Config{Node: newFakeNode(),
 		Keys: newKeyring(t, "keys: [{name: a, key: "+apitest.TeamKey+", verbs: [read], prefixes: ['*']}]")})
 	s := server.open(t, tls.VersionTLS13, "GET / HTTP/1.1\r\nHost: localhost:5625\r\n\r\n")
-	var page struct{ Try string }
+	var page struct{ Example string }
 	if err := json.NewDecoder(s.in).Decode(&page); err != nil ||
-		page.Try != "curl -d ttl=15s -H 'Authorization: Bearer KEY' https://localhost:5625/v1/locks/my-lock" {
-		t.Errorf("%q %v", page.Try, err)
+		page.Example != "curl -d ttl=15s -H 'Authorization: Bearer KEY' https://localhost:5625/v1/locks/my-lock" {
+		t.Errorf("%q %v", page.Example, err)
 	}
 }

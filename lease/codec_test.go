@@ -69,7 +69,7 @@ func checkMessage[T any](t *testing.T, m T, code func(*codec, *T)) {
 	code(&out, &m)
 	in, again := newDecoder(string(out.out)), *new(T)
 	code(&in, &again)
-	checkSame(t, m, again, in.finish("message"))
+	checkSame(t, m, again, in.finish("why"))
 }
 
 func TestCodec_ZeroValues_RoundTrip(t *testing.T) {
@@ -136,7 +136,7 @@ func TestString_EveryReasonAndEvent_HasName(t *testing.T) {
 			t.Errorf("reason %d has no name", r)
 		}
 	}
-	for k := EventGranted; k <= EventFreed; k++ {
+	for k := EventGranted; k <= EventAvailable; k++ {
 		if k.String() == "" || k.String() == "unknown" {
 			t.Errorf("event %d has no name", k)
 		}

@@ -41,7 +41,7 @@ func FuzzDecode(f *testing.F) {
 
 func fuzzMessage[T any](t *testing.T, b []byte, code func(*codec, *T)) {
 	in, m := newDecoder(string(b)), *new(T)
-	if code(&in, &m); checkDecoded(t, in.finish("message")) {
+	if code(&in, &m); checkDecoded(t, in.finish("why")) {
 		checkMessage(t, m, code)
 	}
 }

@@ -17,12 +17,12 @@ func TestKeepAlive_ReportsStateOfEachLease(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("db", "holder", attempt(1), ttl(time.Minute))))
 	r.do(acquire("db", "waiter", wait, attempt(2)))
-	r.do(acquire("other", "forced", attempt(3)))
+	r.do(acquire("other", "force_released", attempt(3)))
 	r.do(forceRelease("other", firstToken+2, withMessage("why")))
 	r.do(Command{Op: OpCreateLease, Lease: id("explicit"), Owner: "o", TTL: time.Minute})
 	r.tick(5 * time.Second)
 	got := r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{
-		renewal("db", "holder", hold), renewal("db", "waiter"), renewal("other", "forced", hold),
+		renewal("db", "holder", hold), renewal("db", "waiter"), renewal("other", "force_released", hold),
 		renewal("explicit", "explicit", hold), renewal("db", "nobody", hold), renewal("other", "holder", hold),
 	}}).Renewals
 	want := []RenewalResult{

@@ -149,7 +149,7 @@ func TestApply_InvalidCommand_ChangesNothing(t *testing.T) {
 		{acquire("db", "a", func(c *Command) { c.Space = 9 }), InvalidRequest},
 		{renew("db", "a", election, value("\x07")), InvalidValue},
 		{renew("db", "a", value("tag")), InvalidRequest},
-		{forceRelease("db", 1, withMessage(long)), InvalidReason},
+		{forceRelease("db", 1, withMessage(long)), InvalidMessage},
 		{Command{Op: OpKeepAlive, Renewals: make([]Renewal, MaxKeepAlive+1)}, InvalidRequest},
 		{onLease(OpRevokeLease, "white space"), InvalidLease},
 		{Command{Op: 99}, InvalidRequest},
@@ -226,9 +226,9 @@ func TestHistory_OverBudget_HasNoGap(t *testing.T) {
 	r := newFixture(t, func(s *Settings) { s.MaxBytes = 10_000 })
 	r.wantHeld(r.do(acquire("db", "holder", limit(2)))) // retains the resource, and thus its history
 	for i := range 10 {
-		l := fmt.Sprint("forced", i)
+		l := fmt.Sprint("force_released", i)
 		r.wantHeld(r.do(acquire("db", l, limit(2), owner(strings.Repeat("o", MaxOwnerLen)))))
-		r.want(r.do(forceRelease("db", r.s.token, immediate, withMessage(strings.Repeat("w", MaxReasonLen)))), OK)
+		r.want(r.do(forceRelease("db", r.s.token, immediate, withMessage(strings.Repeat("w", MaxMessageLen)))), OK)
 	}
 	for i := range 5 {
 		l := fmt.Sprint("released", i)

@@ -386,7 +386,7 @@ func (g *modelRunner) newCommand() Command {
 		g.charge(&c)
 		return c
 	case OpRenewLease, OpRevokeLease:
-		if c.Op == OpRevokeLease && g.oneIn("forced", 3) {
+		if c.Op == OpRevokeLease && g.oneIn("force_released", 3) {
 			c.Force, c.Message = true, "why"
 		}
 		return c
@@ -437,7 +437,7 @@ func (g *modelRunner) newCommand() Command {
 		if c.Op == OpForceRelease && g.oneIn("by anybody", 2) {
 			c.Lease = ""
 		}
-		c.Token, c.NotStarted = g.drawToken(k, c.Lease), c.Op == OpRelease && g.oneIn("unused", 3)
+		c.Token, c.NotStarted = g.drawToken(k, c.Lease), c.Op == OpRelease && g.oneIn("not_started", 3)
 		if c.Op == OpRelease && !c.NotStarted && g.oneIn("exit", 2) {
 			c.ExitCode = new(uint8(rapid.IntRange(0, 1).Draw(g.t, "exit code")))
 		}

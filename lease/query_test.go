@@ -72,7 +72,7 @@ func TestQueryList_InUseWithManyIdle_PagesAreFull(t *testing.T) {
 	for _, n := range []string{"a", "b", "c", "d", "e", "f"} {
 		r.do(acquire(n, "l-"+n))
 	}
-	r.do(acquire("b", "waits", wait))
+	r.do(acquire("b", "waiting", wait))
 	for _, n := range []string{"a", "b", "c", "e"} {
 		r.do(release(n, "l-"+n))
 	}

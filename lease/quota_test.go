@@ -10,7 +10,7 @@ func TestQuota_LeaseOrClaimEnds_FreesQuota(t *testing.T) {
 	quota := func(c *Command) { c.KeyName, c.Quota = "web", 3 }
 	other := func(c *Command) { c.KeyName, c.Quota = "jobs", 1 }
 	grant := r.wantHeld(r.do(acquire("a", "a", quota)))
-	r.wantQueued(r.do(acquire("a", "waits", quota, wait)), 1)
+	r.wantQueued(r.do(acquire("a", "waiting", quota, wait)), 1)
 	r.want(r.do(create("explicit", quota)), OK)
 	r.restore()
 	r.want(r.do(acquire("b", "b", quota)), QuotaExceeded)

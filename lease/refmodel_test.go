@@ -605,7 +605,7 @@ func (w *refModel) store(c *Command) Result {
 	case c.Token != 0 && !slices.ContainsFunc(w.claims, holds):
 		return Result{Code: StaleToken}
 	case c.IfVersion != nil && *c.IfVersion != v.version:
-		return Result{Code: ValueChanged, Version: v.version}
+		return Result{Code: VersionMismatch, Version: v.version}
 	case c.Write == nil:
 		if !found && c.Token == 0 {
 			return Result{}

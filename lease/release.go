@@ -81,7 +81,7 @@ func (s *applier) forceRelease(c *Command) Result {
 		return Result{Code: StaleToken, Param: "token"}
 	}
 	if c.IfIndex != nil && *c.IfIndex != s.IndexOf(c.Space, c.Name) {
-		return Result{Code: ValueChanged, Param: "index"}
+		return Result{Code: VersionMismatch, Param: "index"}
 	}
 	_, hadValue := s.values.rows.Get(c.Name)
 	until := cl.expiresAt

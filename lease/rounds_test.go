@@ -17,7 +17,7 @@ func TestRound_Outcome_DeterminesWhetherItRunsAgain(t *testing.T) {
 		{"no result", func(r *fixture, _ Token) { r.do(release("job", "a")) }, RoundFailed, OK},
 		{"not begun", func(r *fixture, _ Token) { r.do(release("job", "a", notStarted)) }, OK, OK},
 		{"machine died", func(r *fixture, _ Token) { r.tick(Time(15 * time.Second).Sub(r.now)) }, RoundFailed, OK},
-		{"forced", func(r *fixture, t Token) { r.do(forceRelease("job", t, immediate)) }, RoundFailed, OK},
+		{"force_released", func(r *fixture, t Token) { r.do(forceRelease("job", t, immediate)) }, RoundFailed, OK},
 		{"revoked", func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) }, RoundFailed, OK},
 	} {
 		for attempts, want := range []Code{c.first, c.first, c.again} {

@@ -44,7 +44,7 @@ func TestTombstones_TakeLittleMemory(t *testing.T) {
 			list.add(tombstone{lease: hashLease(id(fmt.Sprint(i))), at: Time(i), reason: Released})
 		}
 	}
-	if a := DefaultSettings().With(Settings{MaxBytes: 32 << 20}).MaxTombstones / uint64(TombstoneTTL/time.Second); a < 4900 { // docs/decide.md
+	if a := DefaultSettings().With(Settings{MaxBytes: 32 << 20}).MaxTombstones / uint64(TombstoneTTL/time.Second); a < 4900 { // docs/operations/planning.md
 		t.Errorf("a cluster sustains %d leases per second, want at least 4900", a)
 	}
 	before := memoryInUse()

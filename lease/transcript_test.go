@@ -194,7 +194,7 @@ func (s *scriptRunner) parameter(c *Command, key, arg string, given bool, sideca
 		c.Hold = true
 	case !given && key == "told":
 		c.GrantDelivered = true
-	case !given && key == "unused":
+	case !given && key == "not_started":
 		c.NotStarted = true
 	case !given && key == "latest":
 		c.SupersedesEarlier = true
@@ -214,9 +214,9 @@ func (s *scriptRunner) parameter(c *Command, key, arg string, given bool, sideca
 	case key == "round":
 		c.Fields |= FieldRound
 		c.Round = &RoundRequest{Name: arg}
-	case key == "attempts":
+	case key == "max_attempts":
 		c.Round.MaxRuns = uint32(number())
-	case key == "exit":
+	case key == "exit_code":
 		c.ExitCode = new(uint8(number()))
 	case key == "limit":
 		c.Limit, c.Fields = uint32(number()), c.Fields|FieldLimit

@@ -80,7 +80,7 @@ func (s *applier) store(c *Command) Result {
 // the value (the ABA problem).
 func (s *reader) checkPreconditions(c *Command, current *lockValue, by *claim) Result {
 	if c.IfIndex != nil && *c.IfIndex != s.IndexOf(Locks, c.Name) {
-		return Result{Code: ValueChanged, Param: "index", Version: current.version}
+		return Result{Code: VersionMismatch, Param: "index", Version: current.version}
 	}
 	if c.IfVersion == nil {
 		return Result{}
@@ -92,7 +92,7 @@ func (s *reader) checkPreconditions(c *Command, current *lockValue, by *claim) R
 		}
 	}
 	if *c.IfVersion != version {
-		return Result{Code: ValueChanged, Param: "version", Version: version, Detail: detail}
+		return Result{Code: VersionMismatch, Param: "version", Version: version, Detail: detail}
 	}
 	return Result{}
 }
@@ -168,9 +168,9 @@ func (s *applier) checkValueQuota(c *Command, ephemeral bool) Result {
 			return Result{Code: TooManyLeases, Detail: DetailMaxBytes, Max: s.settings.MaxBytes}
 		}
 	case size > limit-used:
-		return Result{Code: ValuesFull, Max: uint64(limit)}
+		return Result{Code: ValueQuotaExceeded, Max: uint64(limit)}
 	case c.KeyName != "" && usedByKey+size > limit-used:
-		return Result{Code: ValuesFull, Detail: DetailKeyValueBytes} // unlike with leases, waiting does not help
+		return Result{Code: ValueQuotaExceeded, Detail: DetailKeyValueBytes} // unlike with leases, waiting does not help
 	}
 	return Result{}
 }

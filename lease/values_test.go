@@ -74,16 +74,16 @@ func TestStore_ElectionLeader_CanWrite(t *testing.T) {
 
 func TestStore_IfVersion_ComparesAndSwaps(t *testing.T) {
 	r := newFixture(t)
-	r.want(r.do(store("a", "1", version(7))), ValueChanged)
+	r.want(r.do(store("a", "1", version(7))), VersionMismatch)
 	first := r.want(r.do(store("a", "1", version(0))), OK).Version
-	if got := r.want(r.do(store("a", "2", version(0))), ValueChanged); got.Version != first {
+	if got := r.want(r.do(store("a", "2", version(0))), VersionMismatch); got.Version != first {
 		t.Errorf("the present version is %d, not %d", got.Version, first)
 	}
 	both := r.doBatch(store("a", "2", version(first)), store("a", "3", version(first)))
 	r.want(both[0], OK)
-	r.want(both[1], ValueChanged)
+	r.want(both[1], VersionMismatch)
 	r.wantValue("a", "2")
-	r.want(r.do(deleteValue("a", version(first))), ValueChanged)
+	r.want(r.do(deleteValue("a", version(first))), VersionMismatch)
 	r.want(r.do(deleteValue("a", version(both[0].Version))), OK)
 	r.want(r.do(deleteValue("a")), OK) // retry
 	if again := r.want(r.do(store("a", "1")), OK).Version; again <= both[0].Version {
@@ -94,11 +94,11 @@ func TestStore_IfVersion_ComparesAndSwaps(t *testing.T) {
 // A value written by an acquire is either ephemeral or persistent, however the grant ends.
 func TestAcquire_WithValue_IsEphemeralOrPersistent(t *testing.T) {
 	for name, end := range map[string]func(*fixture, Token){
-		"released": func(r *fixture, _ Token) { r.do(release("leader", "a")) },
-		"expired":  func(r *fixture, _ Token) { r.tick(15 * time.Second) },
-		"revoked":  func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) },
-		"forced":   func(r *fixture, t Token) { r.do(forceRelease("leader", t)); r.tick(15 * time.Second) },
-		"at once":  func(r *fixture, t Token) { r.do(forceRelease("leader", t, immediate)) },
+		"released":       func(r *fixture, _ Token) { r.do(release("leader", "a")) },
+		"expired":        func(r *fixture, _ Token) { r.tick(15 * time.Second) },
+		"revoked":        func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) },
+		"force_released": func(r *fixture, t Token) { r.do(forceRelease("leader", t)); r.tick(15 * time.Second) },
+		"at once":        func(r *fixture, t Token) { r.do(forceRelease("leader", t, immediate)) },
 	} {
 		for _, ends := range []bool{false, true} {
 			r := newFixture(t)
@@ -136,10 +136,10 @@ func TestStore_ValuesFull_LocksAreStillGranted(t *testing.T) {
 	for _, name := range []string{"a", "b", "c"} {
 		r.want(r.do(store(name, data)), OK)
 	}
-	if got := r.want(r.do(store("d", data)), ValuesFull); got.Max != 100_000 {
+	if got := r.want(r.do(store("d", data)), ValueQuotaExceeded); got.Max != 100_000 {
 		t.Errorf("%+v", got)
 	}
-	r.want(r.do(acquire("d", "x", withWrite(data, true))), ValuesFull)
+	r.want(r.do(acquire("d", "x", withWrite(data, true))), ValueQuotaExceeded)
 	r.wantHeld(r.do(acquire("d", "x")))
 	r.wantHeld(r.do(acquire("vault", "v", withWrite("the address of a server", true))))
 	r.wantValue("vault", "the address of a server")
@@ -155,7 +155,7 @@ func TestStore_KeyWithQuota_CannotExhaustStorage(t *testing.T) {
 	data := strings.Repeat("x", 24_000)
 	r.want(r.do(store("a", data, byKey("web"))), OK)
 	r.want(r.do(store("b", data, byKey("web"))), OK)
-	if got := r.want(r.do(store("c", data, byKey("web"))), ValuesFull); got.Detail != DetailKeyValueBytes {
+	if got := r.want(r.do(store("c", data, byKey("web"))), ValueQuotaExceeded); got.Detail != DetailKeyValueBytes {
 		t.Errorf("%+v", got)
 	}
 	r.want(r.do(store("b", data, byKey("web"))), OK)
@@ -225,7 +225,7 @@ func TestStore_EphemeralValue_IsChargedToLocks(t *testing.T) {
 	data := strings.Repeat("x", 500)
 	r.wantHeld(r.do(acquire("leader", "a", withWrite("pg1", true))))
 	r.want(r.do(store("full", strings.Repeat("x", 3_700))), OK)
-	r.want(r.do(store("config", data)), ValuesFull)
+	r.want(r.do(store("config", data)), ValueQuotaExceeded)
 	r.want(r.do(store("leader", data)), OK)
 
 	for i := 0; r.do(acquire(fmt.Sprint("lock", i), fmt.Sprint("l", i))).Code == OK; i++ {
@@ -261,7 +261,7 @@ func TestStore_DelayedFirstWrite_DoesNotResurrectValue(t *testing.T) {
 			deleted := r.want(r.do(deletion), OK).Version
 			r.churnResources(2)
 			r.restore()
-			if got := r.want(r.do(first), ValueChanged); got.Version != deleted || got.Detail != DetailValueDeleted {
+			if got := r.want(r.do(first), VersionMismatch); got.Version != deleted || got.Detail != DetailValueDeleted {
 				t.Errorf("got %+v, want the version of the deletion, %d", got, deleted)
 			}
 			r.wantValue("job")
@@ -342,7 +342,7 @@ func TestStore_DeletedWithOtherGrant_RejectsDelayedWrite(t *testing.T) {
 	r.want(r.do(first), OK)
 	r.wantHeld(r.do(acquire("job", "a", withWrite("ephemeral", true))))
 	r.do(release("job", "a"))
-	r.want(r.do(first), ValueChanged)
+	r.want(r.do(first), VersionMismatch)
 }
 
 func TestLockDelay_Starts_DeletesEphemeralValuesAndBlocksLocks(t *testing.T) {

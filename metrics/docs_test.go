@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "rewrite the table of docs/metrics.md")
+var update = flag.Bool("update", false, "rewrite the table of docs/reference/metrics.md")
 
-const metricsPage = "../docs/metrics.md"
+const metricsPage = "../docs/reference/metrics.md"
 
 // TestMetricsPage_Table_MatchesCode compares the table of the page with the metrics and their help
 // texts. After a change, run: go test ./metrics -run TestMetricsPage -update
@@ -19,12 +19,12 @@ func TestMetricsPage_Table_MatchesCode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	intro, old, found := strings.Cut(string(page), "\n| metric |")
+	intro, old, found := strings.Cut(string(page), "\n| Metric |")
 	if !found {
 		t.Fatalf("%s has no table of metrics", metricsPage)
 	}
 	table := metricsTable(t)
-	if "\n| metric |"+old == table {
+	if "\n| Metric |"+old == table {
 		return
 	}
 	if !*update {
@@ -46,7 +46,7 @@ func metricsTable(t *testing.T) string {
 		t.Fatal(err)
 	}
 	var table strings.Builder
-	table.WriteString("\n| metric | nodes | meaning |\n|---|---|---|\n")
+	table.WriteString("\n| Metric | Aggregation | Description |\n|---|---|---|\n")
 	for _, f := range families {
 		if !strings.HasPrefix(f.GetName(), "sidelock_") {
 			continue

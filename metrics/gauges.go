@@ -11,7 +11,8 @@ import (
 // For limits, 0 means unknown.
 const Unknown = -1
 
-// Gauges is a snapshot of a node's gauge values. Each field with a gauge tag is exported as a series of that name.
+// Gauges is a snapshot of a node's gauge values. Each field with a gauge tag is exported as a series of that name,
+// which is typed as a counter if the name ends in _total.
 // The tag nodes:"max" marks values that are the same on every node.
 type Gauges struct {
 	Ready            bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is not shutting down and needs no operator action."`
@@ -24,17 +25,17 @@ type Gauges struct {
 	CommitIndex      uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed."`
 	AppliedIndex     uint64  `gauge:"raft_applied_index" help:"Highest log index that this node has applied."`
 	CommitWait       float64 `gauge:"raft_commit_wait_seconds" help:"Age of the oldest log entry that this node, as Raft leader, has not committed, in seconds. 0 if there is none."`
-	ReplicaAge       float64 `gauge:"replica_age_seconds" help:"Age of the data that a local read returns, in seconds."`
+	ReplicaStaleness float64 `gauge:"replica_staleness_seconds" help:"Age of the data that a local read returns, in seconds."`
 
 	Streams    int `gauge:"streams" help:"Open streams: holds and events."`
 	MaxStreams int `gauge:"streams_limit" help:"Maximum number of open streams."`
 
-	CallsRunning    int `gauge:"pipeline_calls_running" help:"Pipelined requests in progress."`
-	MaxCallsRunning int `gauge:"pipeline_calls_running_limit" help:"Limit on sidelock_pipeline_calls_running."`
-	CallsWaiting    int `gauge:"pipeline_calls_waiting" help:"Pipelined requests that are waiting for a lock."`
-	MaxCallsWaiting int `gauge:"pipeline_calls_waiting_limit" help:"Limit on sidelock_pipeline_calls_waiting."`
-	CallsHeld       int `gauge:"pipeline_calls_held" help:"Locks that are held through pipelines."`
-	MaxCallsHeld    int `gauge:"pipeline_calls_held_limit" help:"Limit on sidelock_pipeline_calls_held."`
+	RequestsInFlight     int `gauge:"pipeline_requests_in_flight" help:"Pipelined requests in progress."`
+	MaxRequestsInFlight  int `gauge:"pipeline_requests_in_flight_limit" help:"Limit on sidelock_pipeline_requests_in_flight."`
+	RequestsWaiting      int `gauge:"pipeline_requests_waiting" help:"Pipelined requests that are waiting for a lock."`
+	MaxRequestsWaiting   int `gauge:"pipeline_requests_waiting_limit" help:"Limit on sidelock_pipeline_requests_waiting."`
+	PipelineLocksHeld    int `gauge:"pipeline_locks_held" help:"Locks that are held through pipelines."`
+	MaxPipelineLocksHeld int `gauge:"pipeline_locks_held_limit" help:"Limit on sidelock_pipeline_locks_held."`
 
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
@@ -43,26 +44,26 @@ type Gauges struct {
 	Leases              int    `gauge:"leases" help:"Active leases." nodes:"max"`
 	MaxLeases           uint64 `gauge:"leases_limit" help:"Maximum number of leases." nodes:"max"`
 	LocksHeld           int    `gauge:"locks_held" help:"Locks that are held." nodes:"max"`
-	ElectionsWithLeader int    `gauge:"elections_led" help:"Elections that have a leader." nodes:"max"`
+	ElectionsWithLeader int    `gauge:"elections_with_leader" help:"Elections that have a leader." nodes:"max"`
 	Waiters             int    `gauge:"waiters" help:"Leases queued for a lock or an election." nodes:"max"`
 	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max"`
-	MaxStateBytes       uint64 `gauge:"state_bytes_limit" help:"Limit on sidelock_state_bytes." nodes:"max"`
+	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max"`
 
 	Values        int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
 	ValueBytes    uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
-	MaxValueBytes uint64 `gauge:"value_bytes_limit" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_bytes_limit." nodes:"max"`
+	MaxValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
 
 	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
 
-	DataDirBytes        int64 `gauge:"data_bytes" help:"Size of the data directory in bytes."`
-	FilesystemFreeBytes int64 `gauge:"data_free_bytes" help:"Free bytes on the file system of the data directory."`
-	FilesystemSizeBytes int64 `gauge:"data_size_bytes" help:"Size of the file system of the data directory in bytes."`
+	DataDirBytes        int64 `gauge:"data_dir_size_bytes" help:"Size of the data directory in bytes."`
+	FilesystemFreeBytes int64 `gauge:"filesystem_free_bytes" help:"Free bytes on the file system of the data directory."`
+	FilesystemSizeBytes int64 `gauge:"filesystem_size_bytes" help:"Size of the file system of the data directory in bytes."`
 
-	AuditLost int64 `gauge:"audit_lines_lost" help:"Audit log lines dropped since startup because they could not be written. Absent without --audit-log."`
+	AuditDropped int64 `gauge:"audit_records_dropped_total" help:"Audit log records dropped because they could not be written. Absent without --audit-log."`
 
 	// The remaining fields are exported as labeled series.
 	ClusterID    string                 // empty, and not exported, until the node has a cluster
-	Role         string                 // "voter", "spare" or "agent"; empty until the node has joined
+	Role         string                 // "voter", "non-voter" or "proxy"; empty until the node has joined
 	NodesByRole  map[string]int         // nil if unknown
 	Certificates map[string]Certificate // by use: "peer", "ca" or "api"
 	Holds        Holds                  // holds open on this node
@@ -112,14 +113,18 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	g := (*source)()
 	emit := func(name string, v float64, labels prometheus.Labels, help string) {
 		desc := prometheus.NewDesc(prometheus.BuildFQName(namespace, "", name), help, nil, labels)
-		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, v)
+		valueType := prometheus.GaugeValue
+		if strings.HasSuffix(name, "_total") {
+			valueType = prometheus.CounterValue
+		}
+		ch <- prometheus.MustNewConstMetric(desc, valueType, v)
 	}
 	for field, value := range reflect.ValueOf(g).Fields() {
 		name, help := field.Tag.Get("gauge"), field.Tag.Get("help")
 		if field.Tag.Get("nodes") == "max" {
 			help += helpUseMax
 		}
-		if v := gaugeValue(value); name != "" && v != Unknown && (v != 0 || !strings.HasSuffix(name, "_limit")) {
+		if v := gaugeValue(value); name != "" && v != Unknown && (v != 0 || !strings.Contains(name, "_limit")) {
 			emit(name, v, nil, help)
 		}
 	}
@@ -127,23 +132,23 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 		emit("cluster_info", 1, prometheus.Labels{"cluster_id": g.ClusterID},
 			"Cluster ID; the value is always 1."+helpUseMax)
 	}
-	for _, role := range []string{"voter", "spare", "agent"} {
+	for _, role := range []string{"voter", "non-voter", "proxy"} {
 		has := 0.0
 		if role == g.Role {
 			has = 1
 		}
 		if g.Role != "" {
-			emit("role", has, prometheus.Labels{"role": role}, "1 for the role of this node: voter, spare or agent.")
+			emit("role", has, prometheus.Labels{"role": role}, "1 for the role of this node: voter, non-voter or proxy.")
 		}
 	}
 	for role, count := range g.NodesByRole {
-		emit("sidecars", float64(count), prometheus.Labels{"role": role},
+		emit("nodes", float64(count), prometheus.Labels{"role": role},
 			"Nodes in the cluster, by role. Absent if unknown."+helpUseMax)
 	}
 	for use, c := range g.Certificates {
 		emit("certificate_expiry_timestamp_seconds", c.ExpiresAt, prometheus.Labels{"use": use},
 			"Unix time when the certificate for peer, ca or api expires.")
-		emit("certificate_due_timestamp_seconds", c.RenewAt, prometheus.Labels{"use": use},
+		emit("certificate_renewal_timestamp_seconds", c.RenewAt, prometheus.Labels{"use": use},
 			"Unix time from which the certificate for peer, ca or api should be replaced.")
 	}
 	for state, count := range map[string]int{
@@ -154,10 +159,10 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, r := range g.Rounds {
 		lock := prometheus.Labels{"name": r.Lock}
-		emit("round_begin_timestamp_seconds", r.StartedAt, prometheus.Labels{"name": r.Lock, "node": r.Node},
+		emit("round_start_timestamp_seconds", r.StartedAt, prometheus.Labels{"name": r.Lock, "node": r.Node},
 			"Unix time when a job's last round started, labeled with the node that it was started through."+helpUseMax)
 		emit("round_duration_seconds", r.Duration, lock, "Duration of a job's last or running round, in seconds."+helpUseMax)
-		emit("round_undone_seconds", r.Overdue, lock,
+		emit("round_overdue_seconds", r.Overdue, lock,
 			"Seconds since a job's outstanding round became due or failed. 0 if there is none."+helpUseMax)
 		if r.NextAt != 0 {
 			emit("round_next_timestamp_seconds", r.NextAt, lock, "Unix time when the next round of a job is due."+helpUseMax)
@@ -165,8 +170,8 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, n := range g.Resources {
 		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
-		emit("name_holders", float64(n.Holders), labels, "Holders of each name in --metrics-names."+helpUseMax)
-		emit("name_waiters", float64(n.Waiters), labels, "Waiters for each name in --metrics-names."+helpUseMax)
+		emit("resource_holders", float64(n.Holders), labels, "Holders of each name in --metrics-names."+helpUseMax)
+		emit("resource_waiters", float64(n.Waiters), labels, "Waiters for each name in --metrics-names."+helpUseMax)
 	}
 }
 

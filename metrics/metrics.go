@@ -26,7 +26,7 @@ type Metrics struct {
 	membership          *prometheus.CounterVec
 	grants              *prometheus.CounterVec
 	grantWait           prometheus.Histogram
-	leasesEnded         *prometheus.CounterVec
+	grantsEnded         *prometheus.CounterVec
 	renewalMargin       prometheus.Histogram
 	expiryDelay         prometheus.Histogram
 	jeopardy            prometheus.Counter
@@ -77,9 +77,9 @@ func (m *Metrics) initSeries(names []string) {
 	for _, change := range []string{"added", "promoted", "demoted", "removed"} {
 		m.membership.WithLabelValues(change)
 	}
-	reasons := []string{"expired", "released", "disconnected", "forced"}
+	reasons := []string{"expired", "released", "disconnected", "force_released"}
 	for _, reason := range reasons {
-		m.leasesEnded.WithLabelValues(reason)
+		m.grantsEnded.WithLabelValues(reason)
 	}
 	for _, kind := range []string{"lock", "election"} {
 		m.grants.WithLabelValues(kind)
@@ -111,14 +111,14 @@ func newInstruments(reg *prometheus.Registry) *Metrics {
 		requests: factory.NewCounterVec(counterOpts("requests_total",
 			"API requests, by operation and result code. `client_gone`: the client disconnected before the response."),
 			[]string{"op", "code"}),
-		requestSeconds: factory.NewHistogramVec(histogramOpts("request_seconds",
+		requestSeconds: factory.NewHistogramVec(histogramOpts("request_duration_seconds",
 			"Request latency in seconds, including time spent queued.", requestBuckets),
 			[]string{"op"}),
-		commitSeconds: factory.NewHistogram(histogramOpts("commit_seconds",
+		commitSeconds: factory.NewHistogram(histogramOpts("commit_duration_seconds",
 			"Seconds to commit and apply a batch, on the Raft leader.", commitBuckets)),
 		batchCommands: factory.NewHistogram(histogramOpts("batch_commands",
 			"Commands per log entry, on the Raft leader.", batchBuckets)),
-		fsyncSeconds: factory.NewHistogram(histogramOpts("fsync_seconds",
+		fsyncSeconds: factory.NewHistogram(histogramOpts("fsync_duration_seconds",
 			"Seconds per synced disk write.", fsyncBuckets)),
 		leaderChanges: factory.NewCounter(counterOpts("raft_leader_changes_total",
 			"Raft leader changes seen by this node. Losing a leader and electing a new one count as two changes. "+
@@ -129,22 +129,22 @@ func newInstruments(reg *prometheus.Registry) *Metrics {
 			"Grants of locks and elections."+helpUseSum), []string{"kind"}),
 		grantWait: factory.NewHistogram(histogramOpts("grant_wait_seconds",
 			"Seconds that clients waited for a lock or an election, if it was not free."+helpUseSum, grantWaitBuckets)),
-		leasesEnded: factory.NewCounterVec(counterOpts("leases_ended_total",
+		grantsEnded: factory.NewCounterVec(counterOpts("grants_ended_total",
 			"Lock and election grants that have ended, by reason."+helpUseSum), []string{"reason"}),
 		renewalMargin: factory.NewHistogram(histogramOpts("renewal_margin_ratio",
 			"Fraction of the TTL remaining at renewal. Near 0, the lease had almost expired."+helpUseSum, marginBuckets)),
-		expiryDelay: factory.NewHistogram(histogramOpts("expiry_lateness_seconds",
+		expiryDelay: factory.NewHistogram(histogramOpts("expiry_delay_seconds",
 			"Seconds between a lease's deadline and its actual expiry."+helpUseSum, expiryDelayBuckets)),
 		jeopardy: factory.NewCounter(counterOpts("jeopardy_total",
 			"Number of times that a hold went unrenewed for half of its TTL.")),
-		pipelineRequests: factory.NewCounter(counterOpts("pipeline_lines_total", "Lines that clients sent through pipelines.")),
-		pipelineRejected: factory.NewCounter(counterOpts("pipeline_refusals_total",
+		pipelineRequests: factory.NewCounter(counterOpts("pipeline_requests_total", "Lines that clients sent through pipelines.")),
+		pipelineRejected: factory.NewCounter(counterOpts("pipeline_requests_rejected_total",
 			"Pipelined requests rejected because this node or the caller had too many outstanding.")),
 		relayed: factory.NewCounter(counterOpts("relayed_requests_total",
 			"Requests relayed through another member because the Raft leader was unreachable from this node.")),
-		resourceGrants: factory.NewCounterVec(counterOpts("name_grants_total",
+		resourceGrants: factory.NewCounterVec(counterOpts("resource_grants_total",
 			"Grants of names in --metrics-names."+helpUseSum), []string{"kind", "name"}),
-		resourceGrantsEnded: factory.NewCounterVec(counterOpts("name_leases_ended_total",
+		resourceGrantsEnded: factory.NewCounterVec(counterOpts("resource_grants_ended_total",
 			"Ended grants of names in --metrics-names, by reason."+helpUseSum), []string{"kind", "name", "reason"}),
 	}
 }

@@ -18,11 +18,11 @@ import (
 
 var sampleGauges = Gauges{
 	ClusterID: "5f0c", HasLeader: true, IsRaftLeader: true, HealthyVoters: 3, FailureTolerance: 1,
-	Term: 7, LastIndex: 120, CommitIndex: 119, AppliedIndex: 118, ReplicaAge: 0.25,
-	Ready: true, Role: "voter", NodesByRole: map[string]int{"voter": 3, "spare": 2, "agent": 7},
+	Term: 7, LastIndex: 120, CommitIndex: 119, AppliedIndex: 118, ReplicaStaleness: 0.25,
+	Ready: true, Role: "voter", NodesByRole: map[string]int{"voter": 3, "non-voter": 2, "proxy": 7},
 	Certificates: map[string]Certificate{"peer": {ExpiresAt: 1.8e9, RenewAt: 1.7e9}},
 	Holds:        Holds{Waiting: 1, Holding: 5, Jeopardy: 2}, Streams: 11, MaxStreams: 1000,
-	CallsRunning: 3, MaxCallsRunning: 1024, CallsWaiting: 2, MaxCallsWaiting: 2048, CallsHeld: 7, MaxCallsHeld: 16384,
+	RequestsInFlight: 3, MaxRequestsInFlight: 1024, RequestsWaiting: 2, MaxRequestsWaiting: 2048, PipelineLocksHeld: 7, MaxPipelineLocksHeld: 16384,
 	Connections: 300, MaxConnections: 2048,
 	Leases: 12, LocksHeld: 9, ElectionsWithLeader: 2, Waiters: 4, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
 	Values: 5, ValueBytes: 512, MaxValueBytes: 1 << 28,
@@ -106,15 +106,15 @@ func TestGauges_ReflectSourceAtScrapeTime(t *testing.T) {
 	wantLines(t, scrapeText(t, m, ""),
 		`sidelock_raft_has_leader 1`, `sidelock_raft_is_leader 1`, `sidelock_raft_healthy_voters 3`,
 		`sidelock_raft_failure_tolerance 1`, `sidelock_raft_term 7`, `sidelock_raft_last_index 120`,
-		`sidelock_raft_commit_index 119`, `sidelock_raft_applied_index 118`, `sidelock_data_bytes 4096`,
-		`sidelock_leases 12`, `sidelock_locks_held 9`, `sidelock_elections_led 2`, `sidelock_waiters 4`,
+		`sidelock_raft_commit_index 119`, `sidelock_raft_applied_index 118`, `sidelock_data_dir_size_bytes 4096`,
+		`sidelock_leases 12`, `sidelock_locks_held 9`, `sidelock_elections_with_leader 2`, `sidelock_waiters 4`,
 		`sidelock_cluster_info{cluster_id="5f0c"} 1`,
-		`sidelock_ready 1`, `sidelock_role{role="voter"} 1`, `sidelock_role{role="spare"} 0`, `sidelock_role{role="agent"} 0`,
-		`sidelock_replica_age_seconds 0.25`, `sidelock_sidecars{role="agent"} 7`, `sidelock_certificate_expiry_timestamp_seconds{use="peer"} 1.8e+09`, `sidelock_certificate_due_timestamp_seconds{use="peer"} 1.7e+09`,
+		`sidelock_ready 1`, `sidelock_role{role="voter"} 1`, `sidelock_role{role="non-voter"} 0`, `sidelock_role{role="proxy"} 0`,
+		`sidelock_replica_staleness_seconds 0.25`, `sidelock_nodes{role="proxy"} 7`, `sidelock_certificate_expiry_timestamp_seconds{use="peer"} 1.8e+09`, `sidelock_certificate_renewal_timestamp_seconds{use="peer"} 1.7e+09`,
 		`sidelock_holds{state="waiting"} 1`, `sidelock_holds{state="holding"} 5`, `sidelock_holds{state="jeopardy"} 2`,
 		`sidelock_streams 11`, `sidelock_streams_limit 1000`, `sidelock_connections 300`, `sidelock_connections_limit 2048`, `sidelock_leases_limit 1e+06`,
-		`sidelock_values 5`, `sidelock_value_bytes 512`, `sidelock_value_bytes_limit 2.68435456e+08`, `sidelock_state_bytes 2048`, `sidelock_state_bytes_limit 1.073741824e+09`, `sidelock_data_free_bytes 8192`, `sidelock_data_size_bytes 16384`,
-		`sidelock_name_holders{kind="lock",name="nightly"} 1`, `sidelock_name_waiters{kind="lock",name="nightly"} 3`,
+		`sidelock_values 5`, `sidelock_value_bytes 512`, `sidelock_value_limit_bytes 2.68435456e+08`, `sidelock_state_bytes 2048`, `sidelock_state_limit_bytes 1.073741824e+09`, `sidelock_filesystem_free_bytes 8192`, `sidelock_filesystem_size_bytes 16384`,
+		`sidelock_resource_holders{kind="lock",name="nightly"} 1`, `sidelock_resource_waiters{kind="lock",name="nightly"} 3`,
 		`sidelock_build_info{commit="abc",goversion="go1.26.8",raft="v1.7.3",version="v1.2.3"} 1`)
 	setGauges(m, Gauges{HealthyVoters: 0, FailureTolerance: 0})
 	wantLines(t, scrapeText(t, m, ""), `sidelock_raft_has_leader 0`, `sidelock_raft_is_leader 0`,
@@ -127,12 +127,12 @@ func TestGauges_UnknownValue_IsOmitted(t *testing.T) {
 		strings.Contains(text, "sidelock_leases ") {
 		t.Errorf("gauges are exposed before there is a source:\n%s", grep(text, "sidelock_"))
 	}
-	setGauges(m, Gauges{HealthyVoters: Unknown, FailureTolerance: Unknown, ReplicaAge: Unknown, FilesystemFreeBytes: Unknown,
+	setGauges(m, Gauges{HealthyVoters: Unknown, FailureTolerance: Unknown, ReplicaStaleness: Unknown, FilesystemFreeBytes: Unknown,
 		FilesystemSizeBytes: Unknown})
 	text := scrapeText(t, m, "")
 	for _, name := range []string{"raft_healthy_voters", "raft_failure_tolerance", "cluster_info", "role",
-		"replica_age_seconds",
-		"leases_limit", "state_bytes_limit", "streams_limit", "connections_limit", "data_free_bytes", "data_size_bytes", "name_holders"} {
+		"replica_staleness_seconds",
+		"leases_limit", "state_limit_bytes", "streams_limit", "connections_limit", "filesystem_free_bytes", "filesystem_size_bytes", "resource_holders"} {
 		if strings.Contains(text, "sidelock_"+name+" ") || strings.Contains(text, "sidelock_"+name+"{") {
 			t.Errorf("%s is exposed although its value is unknown", name)
 		}
@@ -145,24 +145,24 @@ func TestEvents_UpdateTheirSeries(t *testing.T) {
 	recordAllEvents(m)
 	wantLines(t, scrapeText(t, m, ""),
 		`sidelock_requests_total{code="ok",op="lock_acquire"} 1`,
-		`sidelock_request_seconds_sum{op="lock_acquire"} 0.004`,
-		`sidelock_commit_seconds_sum 0.001`, `sidelock_batch_commands_sum 3`, `sidelock_batch_commands_bucket{le="2"} 0`,
-		`sidelock_batch_commands_bucket{le="4"} 1`, `sidelock_fsync_seconds_sum 0.0003`,
+		`sidelock_request_duration_seconds_sum{op="lock_acquire"} 0.004`,
+		`sidelock_commit_duration_seconds_sum 0.001`, `sidelock_batch_commands_sum 3`, `sidelock_batch_commands_bucket{le="2"} 0`,
+		`sidelock_batch_commands_bucket{le="4"} 1`, `sidelock_fsync_duration_seconds_sum 0.0003`,
 		`sidelock_raft_leader_changes_total 1`, `sidelock_grant_wait_seconds_sum 2`,
-		`sidelock_leases_ended_total{reason="expired"} 1`, `sidelock_grants_total{kind="lock"} 1`, `sidelock_jeopardy_total 1`, `sidelock_relayed_requests_total 1`,
-		`sidelock_name_grants_total{kind="lock",name="nightly"} 1`, `sidelock_name_leases_ended_total{kind="lock",name="nightly",reason="expired"} 1`,
+		`sidelock_grants_ended_total{reason="expired"} 1`, `sidelock_grants_total{kind="lock"} 1`, `sidelock_jeopardy_total 1`, `sidelock_relayed_requests_total 1`,
+		`sidelock_resource_grants_total{kind="lock",name="nightly"} 1`, `sidelock_resource_grants_ended_total{kind="lock",name="nightly",reason="expired"} 1`,
 		`sidelock_renewal_margin_ratio_sum 0.66`,
-		`sidelock_expiry_lateness_seconds_sum 0.2`)
+		`sidelock_expiry_delay_seconds_sum 0.2`)
 }
 
 func TestNew_KnownLabels_StartAtZero(t *testing.T) {
 	m, _ := newMetrics(t)
 	text := scrapeText(t, m, "")
-	for _, reason := range []string{"expired", "released", "disconnected", "forced"} {
-		wantLines(t, text, fmt.Sprintf(`sidelock_leases_ended_total{reason=%q} 0`, reason),
-			fmt.Sprintf(`sidelock_name_leases_ended_total{kind="lock",name="nightly",reason=%q} 0`, reason))
+	for _, reason := range []string{"expired", "released", "disconnected", "force_released"} {
+		wantLines(t, text, fmt.Sprintf(`sidelock_grants_ended_total{reason=%q} 0`, reason),
+			fmt.Sprintf(`sidelock_resource_grants_ended_total{kind="lock",name="nightly",reason=%q} 0`, reason))
 	}
-	wantLines(t, text, `sidelock_raft_leader_changes_total 0`, `sidelock_fsync_seconds_count 0`)
+	wantLines(t, text, `sidelock_raft_leader_changes_total 0`, `sidelock_fsync_duration_seconds_count 0`)
 }
 
 func TestGranted_UnselectedName_IsNotALabel(t *testing.T) {
@@ -170,7 +170,7 @@ func TestGranted_UnselectedName_IsNotALabel(t *testing.T) {
 	m.Granted("lock", "nightly-2", 0)
 	m.GrantEnded("lock", "nightly-2", "released")
 	text := scrapeText(t, m, "")
-	wantLines(t, text, `sidelock_grants_total{kind="lock"} 1`, `sidelock_name_grants_total{kind="lock",name="nightly"} 0`)
+	wantLines(t, text, `sidelock_grants_total{kind="lock"} 1`, `sidelock_resource_grants_total{kind="lock",name="nightly"} 0`)
 	if strings.Contains(text, "nightly-2") {
 		t.Error("a name that no operator has selected is a label")
 	}
@@ -185,12 +185,12 @@ func TestHelp_DescribesAggregation(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := map[string]string{
-		"leases": "take max", "locks_held": "take max", "elections_led": "take max", "waiters": "take max",
+		"leases": "take max", "locks_held": "take max", "elections_with_leader": "take max", "waiters": "take max",
 		"raft_term": "take max", "cluster_info": "take max", "raft_healthy_voters": "take max",
 		"raft_failure_tolerance": "take max",
-		"state_bytes":            "take max", "value_bytes": "take max", "leases_limit": "take max", "name_holders": "take max", "name_waiters": "take max",
-		"leases_ended_total": "sum over nodes", "grants_total": "sum over nodes", "name_grants_total": "sum over nodes", "grant_wait_seconds": "sum over nodes",
-		"renewal_margin_ratio": "sum over nodes", "expiry_lateness_seconds": "sum over nodes",
+		"state_bytes":            "take max", "value_bytes": "take max", "leases_limit": "take max", "resource_holders": "take max", "resource_waiters": "take max",
+		"grants_ended_total": "sum over nodes", "grants_total": "sum over nodes", "resource_grants_total": "sum over nodes", "grant_wait_seconds": "sum over nodes",
+		"renewal_margin_ratio": "sum over nodes", "expiry_delay_seconds": "sum over nodes",
 	}
 	for _, f := range families {
 		name := strings.TrimPrefix(f.GetName(), "sidelock_")
@@ -280,5 +280,5 @@ func TestEvents_ConcurrentWithScrapes_AreCounted(t *testing.T) {
 		scrapeText(t, m, "")
 	}
 	wg.Wait()
-	wantLines(t, scrapeText(t, m, ""), fmt.Sprintf(`sidelock_leases_ended_total{reason="expired"} %d`, goroutines*rounds))
+	wantLines(t, scrapeText(t, m, ""), fmt.Sprintf(`sidelock_grants_ended_total{reason="expired"} %d`, goroutines*rounds))
 }

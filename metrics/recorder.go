@@ -38,7 +38,7 @@ func (m *Metrics) Granted(kind, name string, waited float64) {
 // GrantEnded counts a grant that expired or was released. Only the Raft leader may call it, for entries of its own
 // term.
 func (m *Metrics) GrantEnded(kind, name, reason string) {
-	m.leasesEnded.WithLabelValues(reason).Inc()
+	m.grantsEnded.WithLabelValues(reason).Inc()
 	if m.names[name] {
 		m.resourceGrantsEnded.WithLabelValues(kind, name, reason).Inc()
 	}

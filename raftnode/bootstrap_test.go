@@ -73,7 +73,7 @@ func TestBootstrap_DowngradeBeforeFirstLeader_Serves(t *testing.T) {
 func openSingleNode(t *testing.T, root string) *Node {
 	net := simnet.New()
 	t.Cleanup(net.Close)
-	n, err := Open(Config{DataDir: root, Name: "n1", PeerAddr: "n1:1", Advertise: "n1:1", ClusterSize: 1, Voters: 1},
+	n, err := Open(Config{DataDir: root, Name: "n1", PeerAddr: "n1:1", Advertise: "n1:1", BootstrapExpect: 1, Voters: 1},
 		Deps{Logger: (&testCluster{t: t}).logger(), Recorder: nopRecorder{}, Clock: fakeClock{}, Network: net.Host("n1"),
 			Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 	if err != nil {

@@ -21,7 +21,7 @@ func TestClusterReplaced_WhileRaftStarts_NodeExits(t *testing.T) {
 		mine := n.self.Cluster()
 		slow.Store(true)
 		tc.hostWithRole(Voter).crash()
-		tc.eventually(time.Minute, "raft starts on the agent", func() bool { return !slow.Load() })
+		tc.eventually(time.Minute, "raft starts on the proxy", func() bool { return !slow.Load() })
 		n.membership.ReplacedBy(mine, peer.Hello{Identity: peer.Identity{ClusterID: "other", Ancestors: []string{mine}}})
 		tc.sleep(5 * time.Second)
 		if n.replica.Instance() != nil && n.self.Cluster() != mine {
@@ -76,7 +76,7 @@ func TestClusterReplaced_ReportOfFormerCluster_IsIgnored(t *testing.T) {
 			tc.sleep(time.Millisecond)
 		}
 		if now := n.self.Cluster(); now != "second" {
-			t.Errorf("the agent has turned to the cluster %s", now)
+			t.Errorf("the proxy has turned to the cluster %s", now)
 		}
 	}, withThreeVoters(0))
 }

@@ -19,7 +19,7 @@ type Config struct {
 	Advertise string // host:port advertised to peers; if empty or port 0, filled in from the listener
 
 	ClusterName          string   // reject nodes with another cluster name; if empty, the certificate's name, or any
-	ClusterSize          int      // number of nodes that bootstrap the cluster together
+	BootstrapExpect      int      // number of nodes that bootstrap the cluster together
 	BootstrapImmediately bool     // bootstrap as soon as all nodes are present; safe if no other cluster can exist
 	Voters               int      // maximum number of voters
 	NonVoters            int      // number of non-voters

@@ -34,7 +34,7 @@ func TestDiskRollback_SingleNodeBackup_IsDetectedByPeers(t *testing.T) {
 				for i := 2; i <= 3; i++ {
 					h := &testHost{cluster: tc, name: fmt.Sprint("n", i), clock: newSkewedClock(1),
 						dir: filepath.Join(tc.root, fmt.Sprint("n", i)), configure: func(c *Config) {
-							c.ClusterSize, c.Voters, c.JoinOnly = 3, 3, true
+							c.BootstrapExpect, c.Voters, c.JoinOnly = 3, 3, true
 						}}
 					tc.hosts = append(tc.hosts, h)
 					h.start()
@@ -49,7 +49,7 @@ func TestDiskRollback_SingleNodeBackup_IsDetectedByPeers(t *testing.T) {
 				}
 				h.dir, h.fatalErrs = backup, make(chan error, 1)
 				h.configure = func(c *Config) {
-					if c.ClusterSize, c.Voters = 1, 3; !v.join {
+					if c.BootstrapExpect, c.Voters = 1, 3; !v.join {
 						c.Join = nil
 					}
 				}

@@ -35,7 +35,7 @@ func ExampleOpen() {
 	}
 	defer security.Close()
 	node, err := raftnode.Open(raftnode.Config{
-		DataDir: filepath.Join(dir, "data"), Name: "n1", PeerAddr: "127.0.0.1:0", ClusterSize: 1, Voters: 3,
+		DataDir: filepath.Join(dir, "data"), Name: "n1", PeerAddr: "127.0.0.1:0", BootstrapExpect: 1, Voters: 3,
 	}, raftnode.Deps{
 		Logger: log, Recorder: metrics.New(prometheus.NewRegistry(), nil, nil), Security: security,
 		Fatal: func(err error) { panic(err) },

@@ -102,7 +102,7 @@ func TestDescribeMissingVoter_CountsVotersAliveAtStartup(t *testing.T) {
 		"lost since":          {Member{Node: Sidecar{Role: Voter}, LastContact: 5 * time.Second}, true},
 		"dead before":         {Member{Node: Sidecar{Role: Voter}, LastContact: time.Minute}, false},
 		"never heard of":      {Member{Node: Sidecar{Role: Voter}, LastContact: -1}, false},
-		"a spare":             {Member{Node: Sidecar{Role: NonVoter}, LastContact: 5 * time.Second}, false},
+		"a non-voter":         {Member{Node: Sidecar{Role: NonVoter}, LastContact: 5 * time.Second}, false},
 		"its own earlier one": {Member{Node: Sidecar{ID: "old", Name: "n1", Role: Voter}, LastContact: time.Minute}, true},
 		"itself, behind":      {Member{Node: Sidecar{ID: "new", Name: "n1", Role: Voter}}, true},
 	} {

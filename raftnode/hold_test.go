@@ -324,12 +324,12 @@ func TestHold_ForceRelease_NotifiesHolderImmediately(t *testing.T) {
 			next := tc.hosts[(i+1)%3].acquireAsync(context.Background(), lockCommand(name, "next"+name, time.Minute, 2), time.Hour)
 			tc.awaitQueueLength(name, 1)
 			force := lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: name, Token: hold.State().Token,
-				Message: "why"}
+				Message: "message"}
 			if out, err := tc.hosts[(i+2)%3].runningNode().Do(timeoutCtx(time.Second), force); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)
 			}
 			now := tc.awaitHoldState(hold, lease.Absent, 200*time.Millisecond, "the news")
-			if now.Lost != "forced" || now.Message != "why" {
+			if now.Lost != "force_released" || now.Message != "message" {
 				t.Errorf("%+v", now)
 			}
 			hold.Close(disconnectWhileHolding) // sends no command; the lock becomes free at the old deadline

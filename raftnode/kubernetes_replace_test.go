@@ -128,15 +128,15 @@ func TestProxy_LongPartitionFromEphemeralCluster_KeepsHold(t *testing.T) {
 	dns := newPodDNS(t, 3)
 	runCluster(t, 3, func(tc *testCluster) {
 		proxy := tc.startPod(dns, "job")
-		tc.eventually(10*time.Second, "the agent has joined", proxy.runningNode().self.Joined.Load)
-		hold := tc.mustOpenHold(proxy, lockCommand("l", "agent", time.Hour, 1), -1)
+		tc.eventually(10*time.Second, "the proxy has joined", proxy.runningNode().self.Joined.Load)
+		hold := tc.mustOpenHold(proxy, lockCommand("l", "proxy", time.Hour, 1), -1)
 		tc.isolate(proxy)
 		tc.sleep(2 * time.Minute)
 		if now := hold.State(); now.ClaimState != lease.Holding {
 			t.Errorf("while it is cut off: %+v", now)
 		}
 		tc.net.HealAll()
-		tc.eventually(time.Minute, "the agent is back", func() bool { return proxy.runningNode().Status().Leader != nil })
+		tc.eventually(time.Minute, "the proxy is back", func() bool { return proxy.runningNode().Status().Leader != nil })
 		tc.sleep(10 * time.Second)
 		if now := hold.State(); now.ClaimState != lease.Holding || tc.holderCount(proxy, "l") != 1 {
 			t.Errorf("after that: %+v", now)
@@ -199,7 +199,7 @@ func TestPods_DiscoveredOnlyByProxy_JoinItsCluster(t *testing.T) {
 			known, others := newPodDNS(t, 3), newPodDNS(t, 0)
 			runCluster(t, 3, func(tc *testCluster) {
 				job := tc.startPod(known, "job")
-				tc.eventually(10*time.Second, "the agent is taken in", func() bool { return job.runningNode().self.Joined.Load() })
+				tc.eventually(10*time.Second, "the proxy is taken in", func() bool { return job.runningNode().self.Joined.Load() })
 				job.stop()
 				job.configure = func(c *Config) { known.configure(c); c.Join = append(c.Join, "file:"+others.path) }
 				job.start()

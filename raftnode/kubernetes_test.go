@@ -49,7 +49,7 @@ func (p *podDNS) set(name string, present bool) {
 
 // configure applies the settings of deploy/kubernetes/deployment.
 func (p *podDNS) configure(c *Config) {
-	c.ClusterSize, c.Voters, c.NonVoters, c.Ephemeral = 3, 3, 2, true
+	c.BootstrapExpect, c.Voters, c.NonVoters, c.Ephemeral = 3, 3, 2, true
 	c.Join = []string{"file:" + p.path}
 	c.Proxy = c.Name == "job" // a pod that only uses the deployment's cluster
 }
@@ -109,7 +109,7 @@ func (tc *testCluster) cloneCluster(dns *podDNS, of []*testHost) *testCluster {
 		name := h.runningNode().cfg.Name
 		other.hosts = append(other.hosts, &testHost{cluster: other, name: fmt.Sprint("c", i), clock: newSkewedClock(1),
 			dir: dir, configureDeps: withoutLogCheck, fatalErrs: make(chan error, 4), configure: func(c *Config) {
-				c.Name, c.ClusterSize, c.Voters, c.NonVoters, c.Join = name, 3, 3, 0, []string{"file:" + dns.path}
+				c.Name, c.BootstrapExpect, c.Voters, c.NonVoters, c.Join = name, 3, 3, 0, []string{"file:" + dns.path}
 			}})
 	}
 	return other
@@ -205,7 +205,7 @@ func TestMembership_AddressesSwapped_ClusterRecovers(t *testing.T) {
 		for i, h := range tc.hosts {
 			k := (i + 1) % 3
 			h.dir = dirs[k]
-			h.configure = func(c *Config) { c.Name = names[k]; c.ClusterSize, c.Voters = 3, 3 }
+			h.configure = func(c *Config) { c.Name = names[k]; c.BootstrapExpect, c.Voters = 3, 3 }
 		}
 		for _, h := range tc.hosts {
 			h.start()
@@ -259,7 +259,7 @@ func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
 	}, func(tc *testCluster) {
 		tc.timing = LAN
 		tc.configure = func(c *Config) {
-			c.ClusterSize, c.Voters, c.NonVoters, c.Join = 3, 3, 0, []string{"file:" + dns.path}
+			c.BootstrapExpect, c.Voters, c.NonVoters, c.Join = 3, 3, 0, []string{"file:" + dns.path}
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 // hosts join it.
 func withThreeVoters(nonVoters int) func(*testCluster) {
 	return func(tc *testCluster) {
-		tc.configure = func(c *Config) { c.ClusterSize, c.Voters, c.NonVoters = 3, 3, nonVoters }
+		tc.configure = func(c *Config) { c.BootstrapExpect, c.Voters, c.NonVoters = 3, 3, nonVoters }
 	}
 }
 
@@ -52,7 +52,7 @@ func (tc *testCluster) roles() map[string]Role {
 func (tc *testCluster) awaitRoles(limit time.Duration, voters, nonVoters, proxies int) time.Duration {
 	tc.t.Helper()
 	want := map[Role]int{Voter: voters, NonVoter: nonVoters, Proxy: proxies}
-	took := tc.eventually(limit, fmt.Sprintf("%d voters, %d non-voters, %d agents", voters, nonVoters, proxies), func() bool {
+	took := tc.eventually(limit, fmt.Sprintf("%d voters, %d non-voters, %d proxies", voters, nonVoters, proxies), func() bool {
 		l := tc.leader()
 		if l == nil {
 			return false
@@ -93,15 +93,15 @@ func TestRoles_EveryRole_ServesLocks(t *testing.T) {
 		tc.awaitRoles(20*time.Second, 3, 1, 2)
 		proxy, nonVoter := tc.hostWithRole(Proxy), tc.hostWithRole(NonVoter)
 		if proxy.runningNode().replica.Instance() != nil || proxy.runningNode().dir.Membership().LogInitialized {
-			t.Error("an agent takes part in Raft")
+			t.Error("a proxy takes part in Raft")
 		}
-		out, err := proxy.runningNode().Do(timeoutCtx(time.Minute), lockCommand("a", "agent", time.Minute, 1))
+		out, err := proxy.runningNode().Do(timeoutCtx(time.Minute), lockCommand("a", "proxy", time.Minute, 1))
 		if err != nil || out.State != lease.Holding {
 			t.Fatalf("%+v, %v", out, err)
 		}
 		got := make(chan locks.TimedResult, 1)
 		go func() {
-			out, err := nonVoter.runningNode().Acquire(timeoutCtx(time.Minute), lockCommand("a", "spare", 10*time.Second, 1), 30*time.Second)
+			out, err := nonVoter.runningNode().Acquire(timeoutCtx(time.Minute), lockCommand("a", "non-voter", 10*time.Second, 1), 30*time.Second)
 			if err != nil {
 				t.Error(err)
 			}
@@ -109,15 +109,15 @@ func TestRoles_EveryRole_ServesLocks(t *testing.T) {
 		}()
 		tc.sleep(time.Second)
 		if out, err := proxy.runningNode().Do(timeoutCtx(time.Minute), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "a",
-			Lease: leaseIDFor("agent")}); err != nil || out.Code != lease.OK {
+			Lease: leaseIDFor("proxy")}); err != nil || out.Code != lease.OK {
 			t.Fatalf("%+v, %v", out, err)
 		}
 		if second := <-got; second.Token <= out.Token || second.State != lease.Holding {
 			t.Errorf("%+v after %d", second, out.Token)
 		}
 		if _, _, err := proxy.runningNode().Query(timeoutCtx(time.Second), lease.Query{Kind: lease.QueryBarrier}, locks.Local); err == nil ||
-			!strings.Contains(err.Error(), "agent") {
-			t.Errorf("a local read of an agent: %v", err)
+			!strings.Contains(err.Error(), "proxy") {
+			t.Errorf("a local read of a proxy: %v", err)
 		}
 	}, withThreeVoters(1))
 }
@@ -302,7 +302,7 @@ func TestRemoveMember_RunningNode_BecomesProxyAndRejoins(t *testing.T) {
 		if err := proxy.runningNode().RemoveMember(timeoutCtx(15*time.Second), id); err != nil {
 			t.Fatal(err)
 		}
-		tc.eventually(10*time.Second, "it is an agent", func() bool { return h.runningNode().replica.Instance() == nil })
+		tc.eventually(10*time.Second, "it is a proxy", func() bool { return h.runningNode().replica.Instance() == nil })
 		tc.awaitRoles(20*time.Second, 3, 0, 1)
 		if out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lockCommand("a", "first", time.Minute, 1)); err != nil ||
 			out.Code != lease.OK {
@@ -335,7 +335,7 @@ func TestMembership_SingleNode_GrowsToThree(t *testing.T) {
 		for i := 2; i <= 3; i++ {
 			h := &testHost{cluster: tc, name: fmt.Sprint("n", i), clock: newSkewedClock(1), dir: filepath.Join(tc.root, fmt.Sprint("n", i)),
 				configure: func(c *Config) {
-					c.ClusterSize, c.Voters, c.JoinOnly = 3, 3, true
+					c.BootstrapExpect, c.Voters, c.JoinOnly = 3, 3, true
 				}}
 			tc.hosts = append(tc.hosts, h)
 			h.start()
@@ -349,7 +349,7 @@ func TestMembership_SingleNode_GrowsToThree(t *testing.T) {
 			return err == nil && a.Info != nil && len(a.Info.Holders) == 1
 		})
 		h := tc.hosts[0]
-		h.configure = func(c *Config) { c.ClusterSize, c.Voters = 3, 3 } // the cluster has grown, so this size is now valid
+		h.configure = func(c *Config) { c.BootstrapExpect, c.Voters = 3, 3 } // the cluster has grown, so this size is now valid
 		h.start()
 		tc.awaitRoles(20*time.Second, 3, 0, 0)
 	}, func(tc *testCluster) { tc.configure = func(c *Config) { c.Voters = 3 } })

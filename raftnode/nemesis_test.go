@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// TestStorm_RandomFaults_PreservesGuarantees runs clients against all nodes while links are cut, delayed and reset,
+// TestNemesis_RandomFaults_PreservesGuarantees runs clients against all nodes while links are cut, delayed and reset,
 // nodes restart and lose power, leadership moves, and snapshots are installed. It then checks every response against
 // the log (P1 to P10, P11, P13, P14, P18).
-func TestStorm_RandomFaults_PreservesGuarantees(t *testing.T) {
+func TestNemesis_RandomFaults_PreservesGuarantees(t *testing.T) {
 	type storm struct {
 		size   int
 		seed   uint64

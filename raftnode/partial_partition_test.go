@@ -233,14 +233,14 @@ func TestPartialPartition_Proxy_IsNotPromoted(t *testing.T) {
 			}
 		}
 		tc.net.HealAll()
-		tc.eventually(20*time.Second, "the agent replaces the non-voter", func() bool { return tc.roles()[proxy.name] == NonVoter })
+		tc.eventually(20*time.Second, "the proxy replaces the non-voter", func() bool { return tc.roles()[proxy.name] == NonVoter })
 	}, withThreeVoters(1))
 }
 
 // The Raft leader's port stops accepting connections, and then all other nodes restart.
 func TestPartialPartition_LeaderPortClosed_AllServe(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		proxy := tc.joinNode("agent", func(c *Config) { c.Proxy = true })
+		proxy := tc.joinNode("proxy", func(c *Config) { c.Proxy = true })
 		leader, term := tc.leader(), tc.highestTerm()
 		for _, name := range tc.otherHostNames(leader) {
 			tc.net.Refuse(name, leader.name)
@@ -266,7 +266,7 @@ func TestPartialPartition_LeaderPortClosed_AllServe(t *testing.T) {
 			t.Logf("%s granted %v after its start", h.name, time.Since(begun))
 		}
 		if conn, err := proxy.runningNode().forwarder.Conn(); err != nil || conn.Via == "" {
-			t.Errorf("the agent goes through no member: %v", err)
+			t.Errorf("the proxy goes through no member: %v", err)
 		}
 		if tc.leader() != leader || tc.highestTerm() != term {
 			t.Error("there was an election")

@@ -45,7 +45,7 @@ func TestProbe_DescribesClusterWithoutSideEffects(t *testing.T) {
 			}
 		}
 		alone := &testHost{cluster: tc, name: "n9", clock: newSkewedClock(1), dir: tc.root + "/n9",
-			configure: func(c *Config) { c.ClusterSize, c.Join = 3, []string{"n8:5626"} }}
+			configure: func(c *Config) { c.BootstrapExpect, c.Join = 3, []string{"n8:5626"} }}
 		defer alone.stop()
 		alone.start()
 		tc.sleep(time.Second) // let its own lookup finish

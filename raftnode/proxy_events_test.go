@@ -84,7 +84,7 @@ func (r *eventStreamReader) recordLine(line eventLine) {
 	case line.Event == "state" && !line.More:
 		r.states++
 		r.stateID, r.lines = line.ID, nil
-	case line.Event != "state" && line.Event != "alive":
+	case line.Event != "state" && line.Event != "keepalive":
 		r.lines = append(r.lines, line)
 	}
 }

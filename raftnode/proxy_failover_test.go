@@ -59,7 +59,7 @@ func TestProxy_UnreachableVoter_DoesNotDelayLeaderDiscovery(t *testing.T) {
 			tc.awaitNewLeader(nil)
 		}
 	}, func(tc *testCluster) {
-		tc.configure = func(c *Config) { c.ClusterSize, c.Voters, c.Proxy = 5, 5, c.Name == "n6" }
+		tc.configure = func(c *Config) { c.BootstrapExpect, c.Voters, c.Proxy = 5, 5, c.Name == "n6" }
 	})
 }
 
@@ -80,7 +80,7 @@ func TestProxy_MembersFailInTurn_KeepsHolds(t *testing.T) {
 		for _, h := range holds {
 			tokens[h] = tc.awaitHoldState(h, lease.Holding, time.Second, "a free name").Token
 		}
-		waits := tc.mustOpenHold(proxy, lockCommand("h1-0", "waits", 4*time.Second, 9), -1)
+		waits := tc.mustOpenHold(proxy, lockCommand("h1-0", "waiting", 4*time.Second, 9), -1)
 		check := func() {
 			t.Helper()
 			for _, h := range holds {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestStorm_WithProxies_PreservesGuarantees runs the nemesis against a cluster in which some nodes have no replica,
+// TestNemesis_WithProxies_PreservesGuarantees runs the nemesis against a cluster in which some nodes have no replica,
 // and roles change as nodes fail.
-func TestStorm_WithProxies_PreservesGuarantees(t *testing.T) {
+func TestNemesis_WithProxies_PreservesGuarantees(t *testing.T) {
 	type storm struct {
 		size, spares int
 		seed         uint64
@@ -21,7 +21,7 @@ func TestStorm_WithProxies_PreservesGuarantees(t *testing.T) {
 		}
 	}
 	for _, s := range storms {
-		t.Run(fmt.Sprintf("%d nodes, %d spares, seed %d", s.size, s.spares, s.seed), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%d nodes, %d non-voters, seed %d", s.size, s.spares, s.seed), func(t *testing.T) {
 			runCluster(t, s.size, func(tc *testCluster) {
 				tc.awaitRoles(20*time.Second, 3, s.spares, s.size-3-s.spares)
 				tc.restartVoterFromSnapshot()

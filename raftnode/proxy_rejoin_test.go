@@ -41,7 +41,7 @@ func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *t
 			tc.mustAcquire(proxy, lockCommand(fmt.Sprint("one-of-many-", i), fmt.Sprint("many-", i), time.Minute, 1))
 		}
 		waits, hangUp := context.WithCancel(context.Background())
-		waiting := proxy.acquireAsync(waits, lockCommand("a", "waits", time.Minute, 1), time.Hour)
+		waiting := proxy.acquireAsync(waits, lockCommand("a", "waiting", time.Minute, 1), time.Hour)
 		tc.awaitQueueLength("a", 1)
 		defer func() { hangUp(); <-waiting }()
 		loseCluster(tc, members)

@@ -97,7 +97,7 @@ func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
 		if out := tc.mustSubmit(other, force); out.Code != lease.OK {
 			t.Fatalf("%+v", out)
 		}
-		if now := tc.awaitHoldState(second, lease.Absent, 200*time.Millisecond, "the news"); now.Lost != "forced" ||
+		if now := tc.awaitHoldState(second, lease.Absent, 200*time.Millisecond, "the news"); now.Lost != "force_released" ||
 			now.Message != "stuck" {
 			t.Errorf("%+v", now)
 		}

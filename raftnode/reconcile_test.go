@@ -175,7 +175,7 @@ func TestReconcile_NewMemberDies_ClusterSurvives(t *testing.T) {
 // joinNode starts a new node that requests to join a cluster of three voters.
 func (tc *testCluster) joinNode(name string, configure func(*Config)) *testHost {
 	h := &testHost{cluster: tc, name: name, clock: newSkewedClock(1), dir: filepath.Join(tc.root, name), configureDeps: tc.configureDeps, configure: func(c *Config) {
-		c.ClusterSize, c.Voters, c.JoinOnly = 3, 3, true
+		c.BootstrapExpect, c.Voters, c.JoinOnly = 3, 3, true
 		if configure != nil {
 			configure(c)
 		}

@@ -37,7 +37,7 @@ func (tc *testCluster) cloneToTestMachine(h *testHost) *testHost {
 	dir := tc.copyDisk(h, "copy")
 	return &testHost{cluster: tc.newEmptyCluster(), name: "n9", clock: newSkewedClock(1), dir: dir, fatalErrs: make(chan error, 1),
 		configure: func(c *Config) {
-			c.ClusterSize, c.Voters, c.Join = 1, 1, nil
+			c.BootstrapExpect, c.Voters, c.Join = 1, 1, nil
 		}}
 }
 
@@ -125,7 +125,7 @@ func TestSplitBrain_RecoveredCopyReachesCluster_CopyExits(t *testing.T) {
 		}
 		tc.mustAcquire(tc.leader(), lockCommand("b", "second", time.Hour, 1))
 		if now := proxy.runningNode().self.Cluster(); now != cluster {
-			t.Errorf("the agent turned from cluster %s to %s", cluster, now)
+			t.Errorf("the proxy turned from cluster %s to %s", cluster, now)
 		}
 	}, withThreeVoters(0))
 }

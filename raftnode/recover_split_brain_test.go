@@ -96,7 +96,7 @@ func (tc *testCluster) oldCluster(survivor *testHost) *testCluster {
 		join := append(tc.otherHostNames(h), "n4", "n5")
 		old.hosts = append(old.hosts, &testHost{cluster: old, name: h.name, clock: newSkewedClock(1), dir: h.dir,
 			fatalErrs: make(chan error, 1), configure: func(c *Config) {
-				c.ClusterSize, c.Voters, c.Join = 3, 3, nil
+				c.BootstrapExpect, c.Voters, c.Join = 3, 3, nil
 				for _, name := range join {
 					c.Join = append(c.Join, name+":5626")
 				}

@@ -203,7 +203,7 @@ func TestRecover_OldMember_IsRejected(t *testing.T) {
 		old.stop()
 		survivor.crash()
 		if n, err := Open(Config{DataDir: old.dir, Name: old.name, PeerAddr: old.addr(), Join: []string{survivor.addr()},
-			ClusterSize: 3},
+			BootstrapExpect: 3},
 			Deps{Logger: tc.logger(), Recorder: nopRecorder{}, Network: tc.net.Host(old.name),
 				Fatal: func(error) {}}); err == nil || !strings.Contains(err.Error(), "was replaced by cluster "+done.ClusterID) {
 			t.Errorf("opened again: %v", err)

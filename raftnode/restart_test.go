@@ -79,7 +79,7 @@ func TestDiscovery_AllAddressesChange_FindsMembersQuickly(t *testing.T) {
 // All members get new addresses, and --join resolves only to a proxy.
 func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
-		t.Run(fmt.Sprint("agent restarts ", restarts), func(t *testing.T) {
+		t.Run(fmt.Sprint("proxy restarts ", restarts), func(t *testing.T) {
 			runCluster(t, 4, func(tc *testCluster) {
 				tc.awaitRoles(20*time.Second, 3, 0, 1)
 				proxy := tc.hostWithRole(Proxy)

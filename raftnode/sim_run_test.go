@@ -97,7 +97,7 @@ func newSimulation(t *testing.T, root string, seed uint64, sum *simStats) *simul
 		b.testHost = &testHost{cluster: tc, name: name, clock: newSkewedClock(1 + 0.001*float64(i%3-1)), dir: filepath.Join(root, name),
 			fatalErrs: make(chan error, 8)}
 		b.configure = func(c *Config) {
-			c.ClusterSize, c.Voters, c.NonVoters = simVoters, simVoters, nonVoters
+			c.BootstrapExpect, c.Voters, c.NonVoters = simVoters, simVoters, nonVoters
 			if c.JoinOnly = s.isBootstrapped(); !c.JoinOnly {
 				c.Join = peerAddresses(tc.hosts[:size])
 			}
@@ -109,7 +109,7 @@ func newSimulation(t *testing.T, root string, seed uint64, sum *simStats) *simul
 		tc.hosts = append(tc.hosts, b.testHost)
 		s.hosts = append(s.hosts, b)
 	}
-	s.tracef("%d sidecars, %d spares wanted, timing %s, snapshots after %d entries, %d kept", size, nonVoters, tc.timing.Name,
+	s.tracef("%d sidecars, %d non-voters wanted, timing %s, snapshots after %d entries, %d kept", size, nonVoters, tc.timing.Name,
 		threshold, trailing)
 	s.heal()
 	for _, b := range s.hosts[:size] {
@@ -204,7 +204,7 @@ func (s *simulation) shutdown() {
 	s.adminOps.Wait()
 	if s.cluster.t.Failed() || *simOnceFlag {
 		s.mu.Lock()
-		s.cluster.t.Logf("seed %d; repeat it with: go test ./raftnode -run 'TestSearch$' -search-once -search-seed %d\n%s", s.seed,
+		s.cluster.t.Logf("seed %d; repeat it with: go test ./raftnode -run 'TestSimulation$' -simulate-once -simulate-seed %d\n%s", s.seed,
 			s.seed, strings.Join(s.trace, "\n"))
 		s.mu.Unlock()
 	}

@@ -26,7 +26,7 @@ var scenarios = []scenario{
 	{"a member is removed right after another died", false, (*simulation).removalAfterCrashScenario},
 	{"a voter returns after a replacement, without the leader", true, (*simulation).staleVoterScenario},
 	{"a machine is reverted while another node is cut off", false, (*simulation).rollbackDuringPartitionScenario},
-	{"a spare returns to an idle group, and a voter dies", true, (*simulation).idleCrashScenario},
+	{"a non-voter returns to an idle group, and a voter dies", true, (*simulation).idleCrashScenario},
 	{"a waiter's sidecar dies, and the caller gives up elsewhere", false, (*simulation).abandonedWaitScenario},
 	{"clients close free locks early", false, (*simulation).halfCloseScenario},
 }

@@ -16,19 +16,19 @@ import (
 )
 
 var (
-	simDurationFlag = flag.Duration("search", 0, "how long TestSearch runs new histories; 0: only a few")
-	simSeedFlag     = flag.Uint64("search-seed", 1, "the first seed of TestSearch")
-	simContinueFlag = flag.Bool("search-on", false, "continue TestSearch after a failure")
-	simScenarioFlag = flag.String("search-scene", "", "TestSearch plays only the scenes with this in their name")
-	simOnceFlag     = flag.Bool("search-once", false, "TestSearch runs the first seed only, and shows its trace")
+	simDurationFlag = flag.Duration("simulate", 0, "how long TestSimulation runs new histories; 0: only a few")
+	simSeedFlag     = flag.Uint64("simulate-seed", 1, "the first seed of TestSimulation")
+	simContinueFlag = flag.Bool("simulate-keep-going", false, "continue TestSimulation after a failure")
+	simScenarioFlag = flag.String("simulate-scenario", "", "TestSimulation plays only the scenes with this in their name")
+	simOnceFlag     = flag.Bool("simulate-once", false, "TestSimulation runs the first seed only, and shows its trace")
 )
 
-// defaultSimSeeds is the number of simulations that TestSearch runs without flags.
+// defaultSimSeeds is the number of simulations that TestSimulation runs without flags.
 var defaultSimSeeds = uint64(testenv.Cases(1, 3))
 
-// TestSearch runs randomized simulations of a cluster, one per seed. Each has clients, faults that are injected at
+// TestSimulation runs randomized simulations of a cluster, one per seed. Each has clients, faults that are injected at
 // the moment of an event, and heal phases in which the cluster must serve again.
-func TestSearch(t *testing.T) {
+func TestSimulation(t *testing.T) {
 	t.Parallel()
 	var next atomic.Uint64
 	next.Store(*simSeedFlag)

@@ -85,7 +85,7 @@ func (p *simProgram) lockWorkload(name string) {
 func (p *simProgram) electionWorkload(name string) {
 	ctx, cancel := requestContext(time.Duration(2+p.rng.IntN(20)) * time.Second)
 	defer cancel()
-	l, err := p.c.Campaign(ctx, name, p.name, client.HoldOptions{TTL: p.randomTTL()})
+	l, err := p.c.Campaign(ctx, name, p.name, client.LeaseOptions{TTL: p.randomTTL()})
 	if err != nil {
 		return
 	}
@@ -97,7 +97,7 @@ func (p *simProgram) electionWorkload(name string) {
 func (p *simProgram) sessionWorkload(name, other string) {
 	ctx, cancel := requestContext(time.Duration(1+p.rng.IntN(6)) * time.Second)
 	defer cancel()
-	session := p.c.NewSession(context.Background())
+	session := p.c.NewLockGroup(context.Background())
 	defer p.release(session.Release)
 	for _, name := range []string{name, other} {
 		l, err := session.Lock(ctx, name, client.LockOptions{TTL: p.randomTTL()})

@@ -37,7 +37,7 @@ func TestStatus_OthersBootstrappedNewCluster_IsReported(t *testing.T) {
 		for range 100 {
 			tc.sleep(300 * time.Millisecond)
 			report := restored.runningNode().Status().Health
-			if report.State != Unavailable || report.Message != "stopped: n2 and n3 are running in another cluster" ||
+			if report.State != Unavailable || report.Message != "unavailable: n2 and n3 are running in another cluster" ||
 				!strings.Contains(report.Text(), "Do not run `sidelock recover`") || strings.Contains(report.Text(), "unreachable") {
 				t.Fatalf("unexpected health report %q", report.Text())
 			}
@@ -118,7 +118,7 @@ func TestSplitBrain_NodeBootstrapsAlone_BothReportSmallerCluster(t *testing.T) {
 		tc.sleep(time.Second)
 		lone.dir += "-anew"
 		lone.cluster = tc.newEmptyCluster() // it has a separate log
-		lone.configure = func(c *Config) { c.ClusterSize, c.Voters, c.Join = 1, 1, nil }
+		lone.configure = func(c *Config) { c.BootstrapExpect, c.Voters, c.Join = 1, 1, nil }
 		lone.start()
 		for _, h := range tc.hosts {
 			tc.eventually(15*time.Second, h.name+" reports the other cluster", func() bool {

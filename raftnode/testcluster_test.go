@@ -162,7 +162,7 @@ func (h *testHost) tryStart() (*Node, error) {
 		}
 	}
 	cfg := Config{DataDir: h.dir, Name: h.name, PeerAddr: h.addr(), Advertise: h.addr(),
-		ClusterSize: len(tc.hosts), Voters: len(tc.hosts), Join: join, Timing: tc.timing, Version: "test"}
+		BootstrapExpect: len(tc.hosts), Voters: len(tc.hosts), Join: join, Timing: tc.timing, Version: "test"}
 	if h.configure != nil {
 		h.configure(&cfg)
 	}

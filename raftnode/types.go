@@ -65,7 +65,7 @@ func TimingByName(name string) (Timing, error) { return replica.TimingByName(nam
 
 // Recover turns the data directory of a stopped node into a single-node cluster, after the original cluster has
 // permanently lost its quorum. It calls confirm with a description of the directory, and changes nothing if confirm
-// returns an error. The release argument is the version of this build. See docs/operations.md for when to use it.
+// returns an error. The release argument is the version of this build. See docs/operations/deployment.md for when to use it.
 func Recover(dir, release string, confirm func(RecoverySource) error) (RecoveryResult, error) {
 	return recovery.Run(dir, release, confirm)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// maxRoundTrips holds the longest round-trip time that each timing profile supports. See docs/operations.md.
+// maxRoundTrips holds the longest round-trip time that each timing profile supports. See docs/operations/deployment.md.
 var maxRoundTrips = map[string]time.Duration{"fast": 20 * time.Millisecond, "lan": 100 * time.Millisecond,
 	"wan": 600 * time.Millisecond}
 

@@ -34,26 +34,26 @@ func (g gaugeSource) read() metrics.Gauges {
 		HasLeader: st.Leader != nil, IsRaftLeader: st.IsRaftLeader,
 		HealthyVoters: st.HealthyVoters, FailureTolerance: max(metrics.Unknown, st.FailureTolerance), Term: st.Term,
 		FeatureLevel: uint32(st.Level),
-		LastIndex:    st.LastIndex, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, ReplicaAge: metrics.Unknown,
+		LastIndex:    st.LastIndex, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, ReplicaStaleness: metrics.Unknown,
 		CommitWait:  g.node.CommitWait().Seconds(),
 		NodesByRole: countRoles(st), Certificates: g.certificates(),
 		Holds: metrics.Holds(g.node.HoldCounts()), Streams: g.api.Streams(), MaxStreams: httpapi.MaxStreams,
-		CallsRunning: running, MaxCallsRunning: httpapi.MaxRunningRequests,
-		CallsWaiting: waiting, MaxCallsWaiting: httpapi.MaxWaitingRequests,
-		CallsHeld: held, MaxCallsHeld: httpapi.MaxPipelineHolds,
+		RequestsInFlight: running, MaxRequestsInFlight: httpapi.MaxRunningRequests,
+		RequestsWaiting: waiting, MaxRequestsWaiting: httpapi.MaxWaitingRequests,
+		PipelineLocksHeld: held, MaxPipelineLocksHeld: httpapi.MaxPipelineHolds,
 		Connections: g.clients.Open(), MaxConnections: g.maxConns,
 		Leases: counts.Leases, LocksHeld: counts.LocksHeld, ElectionsWithLeader: counts.ElectionsWithLeader,
 		Waiters: counts.Waiters, StateBytes: counts.Bytes, Resources: g.resources(), Rounds: g.rounds(time.Now()),
 		MaxLeases: bounds.MaxLeases, MaxStateBytes: bounds.MaxBytes,
 		Values: counts.Values, ValueBytes: counts.ValueBytes, MaxValueBytes: uint64(bounds.MaxTotalValueBytes()),
 		DataDirBytes: raftnode.DiskUsage(g.cfg.DataDir), FilesystemFreeBytes: metrics.Unknown, FilesystemSizeBytes: metrics.Unknown,
-		AuditLost: metrics.Unknown,
+		AuditDropped: metrics.Unknown,
 	}
 	if age := g.node.ReplicaAge(); age >= 0 {
-		out.ReplicaAge = age.Seconds()
+		out.ReplicaStaleness = age.Seconds()
 	}
-	if g.cfg.AuditLost != nil {
-		out.AuditLost = g.cfg.AuditLost()
+	if g.cfg.AuditDropped != nil {
+		out.AuditDropped = g.cfg.AuditDropped()
 	}
 	if free, size, err := store.Space(g.cfg.DataDir); err == nil {
 		out.FilesystemFreeBytes, out.FilesystemSizeBytes = free, size

@@ -75,14 +75,14 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	}
 	api := httpapi.New(httpapi.Config{Node: node, Recorder: recorder, Logger: log, Audit: cfg.Audit, AllowHosts: cfg.AllowHost,
 		MetricsHandler: recorder.Handler(), Keys: keys, Version: version.Get().Version, DataDir: dataDir,
-		Connections: files.Clients, DisableConsul: cfg.WithoutConsul})
+		Connections: files.Clients, DisableConsul: cfg.DisableConsulAPI})
 	clients := admission.NewConnLimit(files.Clients, log)
 	recorder.SetGaugeSource(gaugeSource{node, api, clients, files.Clients, cfg, expiries}.read)
 	f := frontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stop: stop}
 	url, err := f.listen(node.EventListener(), clients, files.Ops)
 	if err == nil {
 		reportReadiness(ctx, log, url, node.Status)
-		log.Info("stopping", "why", context.Cause(ctx))
+		log.Info("stopping", "cause", context.Cause(ctx))
 	}
 	if err := errors.Join(err, fatalCause(ctx)); err != nil {
 		return errors.Join(err, shutdown(node, f.servers))
@@ -110,8 +110,8 @@ func openNode(cfg config.Serve, files fdlimit.Budget, deps raftnode.Deps) (*raft
 		MaxBytes: uint64(cfg.MaxStateMiB) << 20})
 	return raftnode.Open(raftnode.Config{
 		DataDir: cfg.DataDir, Name: cfg.Node, PeerAddr: cfg.PeerAddr, Advertise: cfg.PeerAdvertise, Join: cfg.Join,
-		ClusterName: cfg.ClusterName, ClusterSize: cfg.ClusterSize, BootstrapImmediately: cfg.FormAtOnce, JoinOnly: cfg.JoinOnly(),
-		Voters: cfg.Voters, NonVoters: cfg.Spares, Proxy: cfg.IsProxy(),
+		ClusterName: cfg.ClusterName, BootstrapExpect: cfg.BootstrapExpect, BootstrapImmediately: cfg.BootstrapImmediately, JoinOnly: cfg.JoinOnly(),
+		Voters: cfg.Voters, NonVoters: cfg.NonVoters, Proxy: cfg.IsProxy(),
 		Ephemeral: cfg.Ephemeral, Zone: cfg.Zone, Timing: timing, Version: version.Get().Version,
 		MaxPeerConns: files.Peers, Settings: settings,
 	}, deps)

@@ -6,52 +6,52 @@
 #     VERSION=v1.0.0 COMMIT=$(git rev-parse HEAD) bash tools/release.sh [OS/ARCH …]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-: "${VERSION:?the version, such as v1.0.0}" "${COMMIT:=}"
+: "${VERSION:?set VERSION to the release version, such as v1.0.0}" "${COMMIT:=}"
 targets=("$@")
 [ ${#targets[@]} -gt 0 ] || targets=({linux,darwin,windows}/{amd64,arm64})
 
 # Override local settings that would affect the output.
 export LC_ALL=C CGO_ENABLED=0 GOAMD64=v1 GOARM64=v8.0 GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack"
 unset TAR_OPTIONS GZIP
-stamp="-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=$VERSION -X github.com/sidelock/sidelock/internal/version.stampedCommit=$COMMIT"
-when=$(git log -1 --format=%ct 2>/dev/null || echo 0) # the mtime of all files
+ldflags="-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=$VERSION -X github.com/sidelock/sidelock/internal/version.stampedCommit=$COMMIT"
+mtime=$(git log -1 --format=%ct 2>/dev/null || echo 0) # the commit time, used for every file
 number=${VERSION#v}
 
-pack() { tar --sort=name --mtime="@$when" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX "$@"; }
+reproducible_tar() { tar --sort=name --mtime="@$mtime" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX "$@"; }
 
-# image NAME ARCH writes an image of the binary in dist/NAME for `docker load`. It consists of one layer, the
+# build_image NAME ARCH writes an image of the binary in dist/NAME for `docker load`. It consists of one layer, the
 # configuration and the tags.
-image() {
+build_image() {
   local dir=dist/image sum
   mkdir -p $dir/data
-  pack -C "dist/$1" -cf $dir/layer.tar sidelock LICENSE THIRD_PARTY_NOTICES
-  pack -C $dir -rf $dir/layer.tar --owner=65532 --group=65532 data
+  reproducible_tar -C "dist/$1" -cf $dir/layer.tar sidelock LICENSE THIRD_PARTY_NOTICES
+  reproducible_tar -C $dir -rf $dir/layer.tar --owner=65532 --group=65532 data
   sum=$(sha256sum <$dir/layer.tar)
-  sed "s/ARCH/$2/; s/CREATED/$(date -u -d "@$when" +%FT%TZ)/; s/VERSION/$VERSION/; s/COMMIT/$COMMIT/; s/LAYER/${sum%% *}/" \
+  sed "s/ARCH/$2/; s/CREATED/$(date -u -d "@$mtime" +%FT%TZ)/; s/VERSION/$VERSION/; s/COMMIT/$COMMIT/; s/LAYER/${sum%% *}/" \
     tools/image.json >$dir/image.json
   echo '[{"Config": "image.json", "RepoTags": ["sidelock:'"$number"'", "sidelock:latest"], "Layers": ["layer.tar"]}]' >$dir/manifest.json
-  pack -C $dir -c manifest.json image.json layer.tar | gzip -n >"dist/sidelock_${number}_docker_$2.tar.gz"
+  reproducible_tar -C $dir -c manifest.json image.json layer.tar | gzip -n >"dist/sidelock_${number}_docker_$2.tar.gz"
   rm -r $dir
 }
 
 rm -rf dist
-mkdir -p dist/beside
-SOURCE_DATE_EPOCH=$when TZ=UTC go run ./tools/manpages dist/beside "$VERSION"
-cp README.md CHANGELOG.md LICENSE THIRD_PARTY_NOTICES dist/beside/
+mkdir -p dist/common
+SOURCE_DATE_EPOCH=$mtime TZ=UTC go run ./tools/manpages dist/common "$VERSION"
+cp README.md CHANGELOG.md LICENSE THIRD_PARTY_NOTICES dist/common/
 
 for target in "${targets[@]}"; do
   os=${target%/*} arch=${target#*/}
   name=sidelock_${number}_${os}_${arch}
-  program=sidelock
-  [ "$os" = windows ] && program=sidelock.exe
+  binary=sidelock
+  [ "$os" = windows ] && binary=sidelock.exe
   echo "building $name"
-  cp -r dist/beside "dist/$name"
-  GOOS=$os GOARCH=$arch go build -ldflags "$stamp" -o "dist/$name/$program" .
-  pack -C dist -c "$name" | gzip -n9 >"dist/$name.tar.gz"
-  [ "$os" != linux ] || image "$name" "$arch"
+  cp -r dist/common "dist/$name"
+  GOOS=$os GOARCH=$arch go build -ldflags "$ldflags" -o "dist/$name/$binary" .
+  reproducible_tar -C dist -c "$name" | gzip -n9 >"dist/$name.tar.gz"
+  [ "$os" != linux ] || build_image "$name" "$arch"
   rm -r "dist/$name"
 done
 
 go tool -modfile=tools/mod/go.mod cyclonedx-gomod app -json -std -licenses=false -noserial -notimestamp -output "dist/sidelock_$number.cdx.json" -main . .
-rm -r dist/beside
+rm -r dist/common
 (cd dist && sha256sum -- * >SHA256SUMS)

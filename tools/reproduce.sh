@@ -7,11 +7,11 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export VERSION=${VERSION:-v0.0.0} COMMIT
 COMMIT=$(git rev-parse HEAD)
-copy=$(mktemp -d)
-trap 'rm -rf "$copy"' EXIT
-git clone -q . "$copy/here"
-git clone -q . "$copy/elsewhere/deeper"
-(cd "$copy/here" && bash tools/release.sh "$@" > /dev/null)
-(cd "$copy/elsewhere/deeper" && umask 077 && TZ=Pacific/Kiritimati bash tools/release.sh "$@" > /dev/null)
-diff -r "$copy/here/dist" "$copy/elsewhere/deeper/dist"
-sed 's/$/ is the same, built elsewhere/' "$copy/here/dist/SHA256SUMS"
+tmpdir=$(mktemp -d)
+trap 'rm -rf "$tmpdir"' EXIT
+git clone -q . "$tmpdir/first"
+git clone -q . "$tmpdir/second/nested"
+(cd "$tmpdir/first" && bash tools/release.sh "$@" > /dev/null)
+(cd "$tmpdir/second/nested" && umask 077 && TZ=Pacific/Kiritimati bash tools/release.sh "$@" > /dev/null)
+diff -r "$tmpdir/first/dist" "$tmpdir/second/nested/dist"
+sed 's/$/: identical in both builds/' "$tmpdir/first/dist/SHA256SUMS"

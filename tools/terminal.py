@@ -1,22 +1,22 @@
 #!/usr/bin/env python3
-"""Runs the commands below on three real sidecars and draws docs/terminal.svg from their output.
+"""Runs the commands below against a three-node cluster and renders docs/terminal.svg from their output.
 
-Run it in the project's directory: python3 tools/terminal.py
+Run it from the repository root: python3 tools/terminal.py
 It needs Go, curl, jq and the default ports of `sidelock dev`.
 """
 import html, os, re, signal, subprocess, tempfile
 
 COMMANDS = """\
-# web-0 takes a lock
+# web-0 acquires a lock
 $ curl -s -d owner=web-0 localhost:5625/v1/locks/nightly | jq -c '{state, owner, token}'
-# web-1 is refused
+# web-1 is rejected
 $ curl -s -d owner=web-1 localhost:5635/v1/locks/nightly | jq -c '{code, status}'
 # kill the Raft leader
 $ kill -9 LEADER
 # web-0 still holds the lock
-$ curl -s localhost:ALIVE/v1/locks/nightly | jq -c '.holders[] | {owner, token}'
+$ curl -s localhost:PORT/v1/locks/nightly | jq -c '.holders[] | {owner, token}'
 """
-TITLE = "A lock is taken, refused to another caller, and survives the loss of the Raft leader"
+TITLE = "A lock is acquired, denied to a second caller, and survives the loss of the Raft leader"
 SIZE, LINE, LEFT, TOP = 14, 21, 20, 52  # font size, line height, margins
 STYLE = f"""
 text {{ font: {SIZE}px ui-monospace, Menlo, Consolas, 'DejaVu Sans Mono', monospace }}
@@ -29,10 +29,10 @@ text {{ fill: #1f2328 }} .comment {{ fill: #59636e }} tspan {{ fill: #1a7f37 }}
 
 
 def record(directory):
-    """Returns the lines of the terminal."""
-    program = os.path.join(directory, "sidelock")
-    subprocess.run(["go", "build", "-o", program, "."], check=True)
-    command = [program, "dev", "--log-level", "error"]
+    """Starts the cluster, runs the commands, and returns the lines of the transcript."""
+    binary = os.path.join(directory, "sidelock")
+    subprocess.run(["go", "build", "-o", binary, "."], check=True)
+    command = [binary, "dev", "--log-level", "error"]
     dev = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     try:
         table = []
@@ -43,21 +43,22 @@ def record(directory):
                 break
         nodes = [line.split() for line in table[1:]]
         leader = next(pid for _, _, pid, *role in nodes if role == ["Raft", "leader"])
-        alive = next(url for _, url, pid, *_ in nodes if pid != leader).rsplit(":", 1)[1]
+        port = next(url for _, url, pid, *_ in nodes if pid != leader).rsplit(":", 1)[1]
         lines = ["$ sidelock dev", *table]
-        for line in COMMANDS.replace("LEADER", leader).replace("ALIVE", alive).splitlines():
+        for line in COMMANDS.replace("LEADER", leader).replace("PORT", port).splitlines():
             if line.startswith("#"):
                 lines += ["", line]
             else:
-                answer = subprocess.check_output(line[2:], shell=True, text=True)
-                lines += [line, *answer.splitlines()]
+                output = subprocess.check_output(line[2:], shell=True, text=True)
+                lines += [line, *output.splitlines()]
         return lines
     finally:
         dev.send_signal(signal.SIGINT)
         dev.wait()
 
 
-def draw(lines):
+def render_svg(lines):
+    """Yields the SVG elements that show the transcript in a terminal window."""
     width, height = max(map(len, lines)) * SIZE * 0.61 + 2 * LEFT, TOP + len(lines) * LINE
     yield f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width:.0f} {height}" role="img">'
     yield f"<title>{TITLE}</title><style>{STYLE}\n</style>"
@@ -72,6 +73,6 @@ def draw(lines):
 
 
 with tempfile.TemporaryDirectory() as directory:
-    picture = "\n".join(draw(record(directory)))
+    svg = "\n".join(render_svg(record(directory)))
 with open("docs/terminal.svg", "w") as file:
-    file.write(picture)
+    file.write(svg)

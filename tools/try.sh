@@ -6,49 +6,49 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../dist"
 arch=$(dpkg --print-architecture)
 archive=$(echo sidelock_*_linux_"$arch".tar.gz)
-scratch=$(mktemp -d)
+tmpdir=$(mktemp -d)
 container=
-finish() {
+cleanup() {
   local code=$?
   kill $(jobs -p) 2>/dev/null && wait
-  [ -z "$container" ] || { docker logs "$container" && docker rm -fv "$container"; } >>"$scratch/log" 2>&1
-  [ $code = 0 ] || { cat "$scratch/log"; echo "FAILED: $trial. To try again: bash tools/try.sh"; } >&2
-  rm -rf "$scratch"
+  [ -z "$container" ] || { docker logs "$container" && docker rm -fv "$container"; } >>"$tmpdir/log" 2>&1
+  [ $code = 0 ] || { cat "$tmpdir/log"; echo "FAILED: $scenario. To retry, run: bash tools/try.sh"; } >&2
+  rm -rf "$tmpdir"
 }
-trap finish EXIT
+trap cleanup EXIT
 
-# grant acquires the first lock in the README.
-grant() {
-  echo "$trial:"
+# acquire_lock acquires the first lock in the README.
+acquire_lock() {
+  echo "$scenario:"
   curl -s --fail --retry 60 --retry-delay 1 --retry-all-errors -d ttl=5m -d owner=web-0 localhost:15625/v1/locks/nightly
 }
-# stop fails if the process has already exited, which means that a different process served the request.
-stop() { kill $! && wait $!; }
+# stop_server fails if the process has already exited, which means that a different process served the request.
+stop_server() { kill $! && wait $!; }
 
-trial="the archive, on Debian $(cat /etc/debian_version)"
-tar -xzf "$archive" -C "$scratch"
-"$scratch/${archive%.tar.gz}/sidelock" dev --base-port 15625 >"$scratch/log" 2>&1 &
-grant
-stop
+scenario="archive on Debian $(cat /etc/debian_version)"
+tar -xzf "$archive" -C "$tmpdir"
+"$tmpdir/${archive%.tar.gz}/sidelock" dev --base-port 15625 >"$tmpdir/log" 2>&1 &
+acquire_lock
+stop_server
 
-trial="the archive, with only busybox"
-mkdir "$scratch/root"
+scenario="archive in a busybox chroot"
+mkdir "$tmpdir/root"
 (
-  cd "$scratch"
-  get() { apt-get -qq -o APT::Sandbox::User=root download busybox-static; }
-  get || { apt-get -qq update && get; }
+  cd "$tmpdir"
+  download() { apt-get -qq -o APT::Sandbox::User=root download busybox-static; }
+  download || { apt-get -qq update && download; }
   dpkg-deb -x busybox-static_*.deb .
   mv bin/busybox root/
-) 2>"$scratch/log"
-cp "$archive" "$scratch/root/sidelock.tar.gz"
-[ "$(id -u)" = 0 ] && as=() || as=(unshare --map-root-user)
-"${as[@]}" chroot "$scratch/root" /busybox sh -c '
+) 2>"$tmpdir/log"
+cp "$archive" "$tmpdir/root/sidelock.tar.gz"
+[ "$(id -u)" = 0 ] && as_root=() || as_root=(unshare --map-root-user)
+"${as_root[@]}" chroot "$tmpdir/root" /busybox sh -c '
   /busybox tar -xzf sidelock.tar.gz && cd sidelock_* &&
-  exec ./sidelock serve --cluster-size 1 --api-addr 127.0.0.1:15625 --peer-addr 127.0.0.1:15626' >"$scratch/log" 2>&1 &
-grant
-stop
+  exec ./sidelock serve --bootstrap-expect 1 --api-addr 127.0.0.1:15625 --peer-addr 127.0.0.1:15626' >"$tmpdir/log" 2>&1 &
+acquire_lock
+stop_server
 
-trial="the image, in Docker"
-docker load -qi "${archive/_linux_/_docker_}" >"$scratch/log" 2>&1
-container=$(docker run -d -p 127.0.0.1:15625-15645:5625-5645 sidelock dev 2>"$scratch/log")
-grant
+scenario="Docker image"
+docker load -qi "${archive/_linux_/_docker_}" >"$tmpdir/log" 2>&1
+container=$(docker run -d -p 127.0.0.1:15625-15645:5625-5645 sidelock dev 2>"$tmpdir/log")
+acquire_lock

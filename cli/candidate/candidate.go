@@ -141,7 +141,7 @@ func (x *Candidate) request(ctx context.Context, method string, params url.Value
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errRequestTimeout)
 	defer cancel()
 	params.Set("lease", x.lease)
-	return x.client.Call(ctx, method, "/v1/elections/"+x.Election, params, resp)
+	return x.client.Do(ctx, method, "/v1/elections/"+x.Election, params, resp)
 }
 
 // timeLeft returns the time until the safe deadline of the leadership, or 0 if the candidate is not the leader.
@@ -172,7 +172,7 @@ func (x *Candidate) Leader(ctx context.Context, validity time.Duration) string {
 	}
 	sent := x.Clock()
 	e, err := x.client.GetElection(ctx, x.Election)
-	if err != nil || e.Leader == nil || e.Leader.Ended != "" {
+	if err != nil || e.Leader == nil || e.Leader.EndReason != "" {
 		return ""
 	}
 	left := e.Leader.ExpiresIn - e.Leader.ExpiresIn/clockDriftDivisor - (x.Clock() - sent)
@@ -208,7 +208,7 @@ func (x *Candidate) Release(ctx context.Context, notice time.Duration) error {
 			}
 		}
 		x.deadline.Store(0) // for calls to Leader that are already in progress
-		err = x.request(ctx, http.MethodDelete, url.Values{}, requestTimeout, new(api.Released))
+		err = x.request(ctx, http.MethodDelete, url.Values{}, requestTimeout, new(api.ReleaseResponse))
 	}
 	if errors.Is(err, client.ErrLost) {
 		return nil // there is nothing to release

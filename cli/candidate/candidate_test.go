@@ -144,7 +144,7 @@ func TestCandidate_LeaseLost_CampaignsAgain(t *testing.T) {
 		x := startCandidate(s, &fakeClock{})
 		completeEnrollment(t, s, "leading")
 		put := s.Next(renewRoute)
-		put.Refuse(410, "lease_ended", `"reason":"forced"`)
+		put.Refuse(410, "lease_ended", `"reason":"force_released"`)
 		post := s.Next(campaignRoute)
 		if post.Lease == put.Lease || x.timeLeft() != 0 {
 			t.Errorf("lease %q after %q, leads for %s", post.Lease, put.Lease, x.timeLeft())
@@ -165,7 +165,7 @@ func TestCandidate_OtherLeader_ReportedWhileCertain(t *testing.T) {
 		"certain":         {"other", enough, 0, "", "other"},
 		"about to expire": {"other", enough - time.Millisecond, 0, "", ""},
 		"slow response":   {"other", enough, time.Millisecond, "", ""},
-		"forced":          {"other", enough, 0, `,"ended":"forced"`, ""},
+		"force_released":  {"other", enough, 0, `,"end_reason":"force_released"`, ""},
 		"resigning":       {"", enough, 0, "", ""},
 		"earlier run":     {"me", enough, 0, "", ""},
 	} {

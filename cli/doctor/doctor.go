@@ -42,7 +42,7 @@ const (
 	Port           Check = "port"
 	Join           Check = "join"
 	Peer           Check = "peer"
-	Cluster        Check = "group" // a peer's view of the cluster, as in `sidelock status`
+	Cluster        Check = "cluster" // a peer's view of the cluster, as in `sidelock status`
 )
 
 // Finding is the outcome of one check.

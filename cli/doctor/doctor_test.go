@@ -193,7 +193,7 @@ func TestPeers_DownOrInOtherCluster_AreReported(t *testing.T) {
 	d.want(t, doctor.Fail, doctor.Peer, gone.Peer, "is unreachable", "start the sidecar there")
 	d.want(t, doctor.Fail, doctor.Peer, other.Peer, "belongs to cluster "+other.Get("/v1/cluster").Want(t, 200).Body.ID,
 		"correct --join")
-	fresh := chaos.Empty(t).Add("n9", "--cluster-size", "3", "--join", other.Peer)
+	fresh := chaos.Empty(t).Add("n9", "--bootstrap-expect", "3", "--join", other.Peer)
 	runDoctor(t, fresh).want(t, doctor.OK, doctor.Peer, other.Peer, "responded in", "belongs to cluster ")
 }
 
@@ -201,13 +201,13 @@ func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	n.Post("/v1/locks/nightly", "ttl", "5m").Want(t, 201)
-	d := runDoctor(t, n, "--cluster-size", "3", "--join", n.Peer)
+	d := runDoctor(t, n, "--bootstrap-expect", "3", "--join", n.Peer)
 	d.want(t, doctor.OK, doctor.DataDir, "a sidecar is already running on "+n.Dir)
 	n.Terminate()
 	n.Wait()
-	d = runDoctor(t, n, "--cluster-size", "3", "--join", n.Peer)
-	d.want(t, doctor.Fail, doctor.DataDir, "belongs to a single-node cluster, but --cluster-size is 3",
-		"start it with --cluster-size 1 and let the others join it (--cluster-state existing)")
+	d = runDoctor(t, n, "--bootstrap-expect", "3", "--join", n.Peer)
+	d.want(t, doctor.Fail, doctor.DataDir, "belongs to a single-node cluster, but --bootstrap-expect is 3",
+		"start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)")
 	file := filepath.Join(n.Dir, "membership.json")
 	content, err := os.ReadFile(file)
 	if err != nil {

@@ -18,7 +18,7 @@ func TestDoctor_CopiedDataDir_ReportsDuplicateNode(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	n.Pause()
-	duplicate := chaos.Empty(t).Add(n.Name, "--cluster-size", "1", "--join", n.Peer)
+	duplicate := chaos.Empty(t).Add(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
 	n.CopyTo(duplicate.Dir)
 	n.Resume()
 	runDoctor(t, duplicate).want(t, doctor.Fail, doctor.Peer, n.Peer, "another process with this directory's identity",
@@ -28,7 +28,7 @@ func TestDoctor_CopiedDataDir_ReportsDuplicateNode(t *testing.T) {
 func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	other := chaos.Empty(t).Add(n.Name, "--cluster-size", "1", "--join", n.Peer)
+	other := chaos.Empty(t).Add(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
 	other.Start()
 	chaos.Until(t, 10*time.Second, "the sidecar to be rejected", func() error {
 		if !strings.Contains(other.Log(), "give each sidecar its own --node") {
@@ -42,7 +42,7 @@ func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 // The ports belong to the paused node itself, so doctor must not advise stopping the program that uses them.
 func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 	t.Parallel()
-	n := chaos.Empty(t).Add("n1", "--cluster-size", "1")
+	n := chaos.Empty(t).Add("n1", "--bootstrap-expect", "1")
 	n.Start()
 	n.AwaitReady()
 	n.Pause()
@@ -76,7 +76,7 @@ func TestDoctor_SplitBrainSeenByLocalNode_Warns(t *testing.T) {
 	other := chaos.Start(t, 1).Nodes[0]
 	other.Terminate()
 	other.Wait()
-	other.Tell("--cluster-size", "1", "--join", lone.Peer)
+	other.Tell("--bootstrap-expect", "1", "--join", lone.Peer)
 	other.Start()
 	chaos.Until(t, 20*time.Second, "doctor to warn about the other cluster", func() error {
 		for _, f := range runDoctor(t, lone).Findings {

@@ -46,10 +46,10 @@ func (d *checker) checkDataDir(context.Context) {
 		d.fail(DataDir, "", fmt.Sprintf("kill -CONT %d", in.Holder), "the sidecar using %s is paused", dir)
 	case in.InUse:
 		d.ok(DataDir, "", "a sidecar is already running on %s (PID %d); `sidelock status` shows its state", dir, in.Holder)
-	case vote != nil && len(vote.Nodes) == 1 && !in.Membership.HadPeers && d.cfg.ClusterSize > 1:
+	case vote != nil && len(vote.Nodes) == 1 && !in.Membership.HadPeers && d.cfg.BootstrapExpect > 1:
 		d.fail(DataDir, "",
-			"move the directory away, or start it with --cluster-size 1 and let the others join it (--cluster-state existing)",
-			"%s belongs to a single-node cluster, but --cluster-size is %d", dir, d.cfg.ClusterSize)
+			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)",
+			"%s belongs to a single-node cluster, but --bootstrap-expect is %d", dir, d.cfg.BootstrapExpect)
 	default:
 		d.ok(DataDir, "", "%s belongs to node %s, cluster %q", dir, in.NodeID, in.Membership.ClusterID)
 		d.warn(DataDir, "start it", "no sidecar is running on %s", dir)

@@ -47,7 +47,7 @@ func validConfig(t *testing.T) config.Serve {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return config.Serve{Node: "n1", DataDir: dir + "/d", APIAddr: []string{freePort(t)}, PeerAddr: freePort(t),
-		ClusterSize: 1, Voters: 3, Spares: 2}
+		BootstrapExpect: 1, Voters: 3, NonVoters: 2}
 }
 
 func freePort(t *testing.T) string {
@@ -138,7 +138,7 @@ func TestPorts_InUse_Fail(t *testing.T) {
 
 func TestJoin_UnknownName_Fails(t *testing.T) {
 	cfg := validConfig(t)
-	cfg.Join, cfg.ClusterSize = []string{"dns:sidelock.invalid:5626", "file:" + cfg.DataDir + "/none"}, 3
+	cfg.Join, cfg.BootstrapExpect = []string{"dns:sidelock.invalid:5626", "file:" + cfg.DataDir + "/none"}, 3
 	got := runChecks(t, cfg)
 	got.want(t, Fail, Join, "dns:sidelock.invalid:5626: ", "correct --join")
 	got.want(t, Fail, Join, "file:", "no such file")

@@ -28,7 +28,7 @@ func (d *checker) checkPeerTLS(ctx context.Context) {
 	}
 	d.security = peer.Plain{}
 	switch {
-	case c.PeerWithoutTLS:
+	case c.PeerInsecure:
 		d.warn(PeerTrust, "give all sidecars the same --peer-secret-file, or certificates",
 			"peer traffic is unencrypted, and anyone who can reach the peer port is trusted")
 	case c.PeersClosed:
@@ -57,8 +57,8 @@ func (d *checker) checkAPIKeys(ctx context.Context) {
 	case err != nil:
 		d.fail(APIKeys, "", "", "the file cannot be used: %v", err)
 	case ring != nil:
-		d.warnWorldReadable(APIKeys, d.cfg.APIAccessFile)
-		d.ok(APIKeys, "", "API keys in %s: %d", d.cfg.APIAccessFile, ring.Len())
+		d.warnWorldReadable(APIKeys, d.cfg.APIAuthFile)
+		d.ok(APIKeys, "", "API keys in %s: %d", d.cfg.APIAuthFile, ring.Len())
 	}
 }
 

@@ -87,10 +87,10 @@ func TestDoctor_APICertificateAndKeys_AreChecked(t *testing.T) {
 		}
 	}
 	write("keys:\n  - {name: web, key: "+key+", verbs: [read], prefixes: [web]}\n", 0o600)
-	runDoctor(t, n, "--api-access-file", keysFile).want(t, doctor.OK, doctor.APIKeys, ": 1")
+	runDoctor(t, n, "--api-auth-file", keysFile).want(t, doctor.OK, doctor.APIKeys, ": 1")
 	write("keys:\n  - {name: web, key: "+key+", verbs: [fly], prefixes: [web]}\n", 0o644)
-	d := runDoctor(t, n, "--api-access-file", keysFile)
+	d := runDoctor(t, n, "--api-auth-file", keysFile)
 	d.want(t, doctor.Fail, doctor.APIKeys, "key 1 (\"web\"): verb must be read, write or admin")
 	write("keys:\n  - {name: web, key: "+key+", verbs: [read], prefixes: [web]}\n", 0o644)
-	runDoctor(t, n, "--api-access-file", keysFile).want(t, doctor.Warn, doctor.APIKeys, "is world-readable")
+	runDoctor(t, n, "--api-auth-file", keysFile).want(t, doctor.Warn, doctor.APIKeys, "is world-readable")
 }

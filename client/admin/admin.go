@@ -61,7 +61,7 @@ func get[T any](ctx context.Context, a *Admin, path string, query url.Values) (*
 
 func doRequest[T any](ctx context.Context, a *Admin, method, path string, params url.Values) (*T, error) {
 	resp := new(T)
-	if err := a.c.Call(ctx, method, path, params, resp); err != nil {
+	if err := a.c.Do(ctx, method, path, params, resp); err != nil {
 		return nil, err
 	}
 	return resp, nil
@@ -156,12 +156,12 @@ func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 // The lock becomes available when its holder releases it or its deadline passes. If immediate is true, it becomes
 // available immediately, which is unsafe because the holder may still be working.
 func (a *Admin) ForceRelease(ctx context.Context, kind client.Kind, name string, token uint64, reason string,
-	immediate bool) (*api.Forced, error) {
-	p := buildParams("reason", reason)
+	immediate bool) (*api.ForceReleaseResponse, error) {
+	p := buildParams("message", reason)
 	if immediate {
 		p.Set("immediate", "true")
 	}
-	return doRequest[api.Forced](ctx, a, http.MethodDelete, resourcePath(kind, name, holderPath(token)), p)
+	return doRequest[api.ForceReleaseResponse](ctx, a, http.MethodDelete, resourcePath(kind, name, holderPath(token)), p)
 }
 
 // ChangeLimits sets the cluster limits that are nonzero in change, and returns the limits now in effect. Lowering a
@@ -184,16 +184,16 @@ func (a *Admin) ChangeLimits(ctx context.Context, change api.Limits) (*api.Limit
 // administrator access.
 //
 // If the cluster rejects the request, nothing has changed, and the code of the [client.Error] gives the reason:
-// no_such_member, not_a_member, last_voter or no_majority_left. After [client.ErrOutcomeUnknown], the member may have
+// no_such_member, not_a_member, last_voter or would_lose_quorum. After [client.ErrOutcomeUnknown], the member may have
 // been removed; check [Admin.Cluster] and retry.
-func (a *Admin) RemoveMember(ctx context.Context, id string) (*api.Removed, error) {
+func (a *Admin) RemoveMember(ctx context.Context, id string) (*api.RemoveMemberResponse, error) {
 	before, _ := a.Cluster(ctx)
-	removed, err := doRequest[api.Removed](ctx, a, http.MethodDelete, "/v1/cluster/members/"+url.PathEscape(id), nil)
+	removed, err := doRequest[api.RemoveMemberResponse](ctx, a, http.MethodDelete, "/v1/cluster/members/"+url.PathEscape(id), nil)
 	apiErr, ok := errors.AsType[*client.Error](err)
-	if ok && apiErr.Code == api.NoSuchMember && before != nil &&
+	if ok && apiErr.Code == api.CodeNoSuchMember && before != nil &&
 		slices.ContainsFunc(before.Members, func(m api.Member) bool { return m.ID == id }) {
 		// An earlier attempt removed the member, but its response was lost.
-		return &api.Removed{MemberRef: api.MemberRef{ID: id}}, nil
+		return &api.RemoveMemberResponse{MemberRef: api.MemberRef{ID: id}}, nil
 	}
 	return removed, err
 }
@@ -225,7 +225,7 @@ func valuePath(name string) string { return "/v1/values/" + url.PathEscape(name)
 // GetValue returns the value of a lock, or nil if it has none.
 func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 	v, err := get[api.Value](ctx, a, valuePath(name), url.Values{})
-	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Code == api.NoValue {
+	if apiErr, ok := errors.AsType[*client.Error](err); ok && apiErr.Code == api.CodeNoValue {
 		return nil, nil
 	}
 	return v, err
@@ -234,7 +234,7 @@ func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 // PutValue writes the value of a lock, and returns its new version.
 //
 // An error that matches [client.ErrOutcomeUnknown] means that the value may have been written, even if
-// it also reports a failed condition. See [client.Client.Call] for the conditions that allow a retry.
+// it also reports a failed condition. See [client.Client.Do] for the conditions that allow a retry.
 func (a *Admin) PutValue(ctx context.Context, name string, data []byte, cond Condition) (uint64, error) {
 	return a.putValue(ctx, name, data, cond.params())
 }
@@ -251,7 +251,7 @@ func (a *Admin) RestoreValue(ctx context.Context, v *api.Value, cond Condition) 
 
 func (a *Admin) putValue(ctx context.Context, name string, data []byte, p url.Values) (uint64, error) {
 	p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
-	stored, err := changeValue[api.ValueStored](ctx, a, http.MethodPut, name, p)
+	stored, err := changeValue[api.PutValueResponse](ctx, a, http.MethodPut, name, p)
 	if err != nil {
 		return 0, err
 	}
@@ -261,7 +261,7 @@ func (a *Admin) putValue(ctx context.Context, name string, data []byte, p url.Va
 // DeleteValue deletes the value of a lock. It succeeds if there is no value. Errors are the same as for
 // [Admin.PutValue].
 func (a *Admin) DeleteValue(ctx context.Context, name string, cond Condition) error {
-	_, err := changeValue[api.ValueDeleted](ctx, a, http.MethodDelete, name, cond.params())
+	_, err := changeValue[api.DeleteValueResponse](ctx, a, http.MethodDelete, name, cond.params())
 	return err
 }
 

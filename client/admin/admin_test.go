@@ -119,15 +119,15 @@ func TestElections_Rejected_YieldsError(t *testing.T) {
 func TestForceRelease_TokenAndReason_AreSent(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got, c := runWithResponse(t, s, "DELETE /v1/locks/nightly/holders/17",
-			`{"name":"nightly","state":"forced","owner":"web-0","token":17,"free_in_ms":8000}`,
-			func() (*api.Forced, error) {
+			`{"name":"nightly","state":"force_released","owner":"web-0","token":17,"free_in_ms":8000}`,
+			func() (*api.ForceReleaseResponse, error) {
 				return New(s.Client()).ForceRelease(background, client.KindLock, "nightly", 17, "stuck since noon", true)
 			})
-		if v := c.Values; v.Get("reason") != "stuck since noon" || v.Get("immediate") != "true" ||
+		if v := c.Values; v.Get("message") != "stuck since noon" || v.Get("immediate") != "true" ||
 			c.Lease != "" {
 			t.Errorf("asked with %v", v)
 		}
-		wantEqual(t, got, &api.Forced{Name: "nightly", State: "forced", Owner: "web-0", Token: 17, FreeIn: 8000})
+		wantEqual(t, got, &api.ForceReleaseResponse{Name: "nightly", State: "force_released", Owner: "web-0", Token: 17, FreeIn: 8000})
 	})
 }
 
@@ -156,7 +156,7 @@ func TestChangeLimits_SendsOnlyNonzeroLimits(t *testing.T) {
 func TestRemoveMember_NoResponse_IsRetried(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		type result struct {
-			removed *api.Removed
+			removed *api.RemoveMemberResponse
 			err     error
 		}
 		done := make(chan result, 1)
@@ -170,7 +170,7 @@ func TestRemoveMember_NoResponse_IsRetried(t *testing.T) {
 		const path, present = "DELETE /v1/cluster/members/n_abc", `{"id":"n_abc"}`
 		remove(present)
 		s.Next(path).Answer(200, `{"state":"removed","name":"n3","id":"n_abc","address":"c:1","role":"voter","healthy":true}`)
-		wantEqual(t, (<-done).removed, &api.Removed{State: "removed", MemberRef: api.MemberRef{Name: "n3", ID: "n_abc",
+		wantEqual(t, (<-done).removed, &api.RemoveMemberResponse{State: "removed", MemberRef: api.MemberRef{Name: "n3", ID: "n_abc",
 			Address: new("c:1")}, Role: new("voter"), Healthy: true})
 
 		remove(present)
@@ -180,9 +180,9 @@ func TestRemoveMember_NoResponse_IsRetried(t *testing.T) {
 		if got.err != nil {
 			t.Errorf("got error %v, want nil: an attempt whose response was lost removed the member", got.err)
 		}
-		wantEqual(t, got.removed, &api.Removed{MemberRef: api.MemberRef{ID: "n_abc"}})
+		wantEqual(t, got.removed, &api.RemoveMemberResponse{MemberRef: api.MemberRef{ID: "n_abc"}})
 
-		for status, code := range map[int]string{404: "no_such_member", 409: "no_majority_left", 403: "forbidden"} {
+		for status, code := range map[int]string{404: "no_such_member", 409: "would_lose_quorum", 403: "forbidden"} {
 			remove("")
 			s.Next(path).Refuse(status, code)
 			var refused *client.Error

@@ -91,7 +91,7 @@ func (a *Admin) streamEvents(ctx context.Context, o *EventsOptions, yield func(E
 	body, stream := io.Pipe()
 	defer body.Close()
 	query := buildParams("kind", string(o.Kind), "prefix", o.Prefix, "after", o.After)
-	go func() { stream.CloseWithError(a.c.Call(ctx, http.MethodGet, "/v1/events", query, stream)) }()
+	go func() { stream.CloseWithError(a.c.Do(ctx, http.MethodGet, "/v1/events", query, stream)) }()
 	for dec := json.NewDecoder(body); ; {
 		var e Event
 		switch err := dec.Decode(&e); {
@@ -99,7 +99,7 @@ func (a *Admin) streamEvents(ctx context.Context, o *EventsOptions, yield func(E
 		case ctx.Err() != nil, errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, client.ErrUnavailable):
 			return true, nil
 		case errors.As(err, new(*json.SyntaxError)):
-			return true, fmt.Errorf("sidelock: follow events: %w (%w)", client.ErrNotSidelock, err)
+			return true, fmt.Errorf("sidelock: follow events: %w (%w)", client.ErrUnexpectedResponse, err)
 		default:
 			return true, err
 		}
@@ -107,7 +107,7 @@ func (a *Admin) streamEvents(ctx context.Context, o *EventsOptions, yield func(E
 		// Only the last part of a snapshot has an ID, so a stream that breaks between parts restarts with a new
 		// snapshot.
 		o.After = e.ID
-		if e.Event != "alive" && !yield(e, nil) {
+		if e.Event != "keepalive" && !yield(e, nil) {
 			return false, nil
 		}
 		idleTimer.Reset(streamIdleTimeout)

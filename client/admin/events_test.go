@@ -50,7 +50,7 @@ func TestEvents_StreamBreaks_ResumesAfterLastEvent(t *testing.T) {
 		if c.Values.Get("after") != "8.1" {
 			t.Errorf("continues after %s", c.Values.Get("after"))
 		}
-		c.Say(`{"event":"alive","id":"20.0"}`)
+		c.Say(`{"event":"keepalive","id":"20.0"}`)
 		c.Break()
 		c = s.Next(events)
 		if c.Values.Get("after") != "20.0" {
@@ -64,12 +64,12 @@ func TestEvents_StreamBreaks_ResumesAfterLastEvent(t *testing.T) {
 			t.Errorf("continues after %s", c.Values.Get("after"))
 		}
 		c.Say(`{"event":"state","id":"31.0","index":31,"locks":[],"elections":[],"more":false}`,
-			`{"event":"freed","id":"31.0","kind":"lock","name":"nightly"}`)
+			`{"event":"available","id":"31.0","kind":"lock","name":"nightly"}`)
 		stop()
 		if !c.Gone() {
 			t.Error("the stream is still open")
 		}
-		want := "[ state  1 0 7.0 state  1 0 8.1 granted nightly 0 0  state  0 0 31.0 state  0 0 31.0 freed nightly 0 0 end]"
+		want := "[ state  1 0 7.0 state  1 0 8.1 granted nightly 0 0  state  0 0 31.0 state  0 0 31.0 available nightly 0 0 end]"
 		if fmt.Sprint(*seen) != want {
 			t.Errorf("%v\nwant %s", *seen, want)
 		}
@@ -86,9 +86,9 @@ func TestEvents_Raw_PreservesOriginalJSON(t *testing.T) {
 			}
 		}()
 		c := s.Next(events)
-		const line = `{"event":"expired","id":"8.1","kind":"election","name":"e","token":9,"late_ms":5,"unknown":6}`
+		const line = `{"event":"expired","id":"8.1","kind":"election","name":"e","token":9,"expiry_delay_ms":5,"unknown":6}`
 		c.Say(line)
-		if e := <-got; string(e.Raw) != line || e.Event != "expired" || *e.Token != 9 || *e.Late != 5 {
+		if e := <-got; string(e.Raw) != line || e.Event != "expired" || *e.Token != 9 || *e.ExpiryDelay != 5 {
 			t.Errorf("%+v, as it came: %s", e, e.Raw)
 		}
 		if !c.Gone() {
@@ -103,7 +103,7 @@ func TestEvents_IdleTimeout_Reconnects(t *testing.T) {
 		defer stop()
 		began := time.Now()
 		first := s.Next(events)
-		first.Say(`{"event":"alive","id":"1.0"}`)
+		first.Say(`{"event":"keepalive","id":"1.0"}`)
 		again := s.Next(events)
 		if took := time.Since(began); took < streamIdleTimeout || took > streamIdleTimeout+5*time.Second || !first.Gone() ||
 			again.Values.Get("after") != "1.0" {
@@ -129,8 +129,8 @@ func TestEvents_InitialOutage_Retries(t *testing.T) {
 func TestEvents_Rejected_YieldsError(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		for want, refuse := range map[error]func(*fakesidecar.Call){
-			client.ErrInvalid:     func(c *fakesidecar.Call) { c.Refuse(400, "invalid_request") },
-			client.ErrNotSidelock: func(c *fakesidecar.Call) { c.Answer(200, "<html>") },
+			client.ErrInvalid:            func(c *fakesidecar.Call) { c.Refuse(400, "invalid_request") },
+			client.ErrUnexpectedResponse: func(c *fakesidecar.Call) { c.Answer(200, "<html>") },
 		} {
 			got, done := []error{}, make(chan struct{})
 			go func() {
@@ -139,7 +139,7 @@ func TestEvents_Rejected_YieldsError(t *testing.T) {
 					got = append(got, err)
 				}
 			}()
-			s.Next(events).Refuse(429, "sidecar_full") // retryable
+			s.Next(events).Refuse(429, "too_many_requests") // retryable
 			refuse(s.Next(events))
 			<-done
 			if len(got) != 1 || !errors.Is(got[0], want) {

@@ -39,7 +39,7 @@ type roundState struct {
 
 // claim is a lease's slot at one or more resources, as holder or waiter.
 type claim struct {
-	req       api.PipelineCall
+	req       api.PipelineRequest
 	names     []string
 	ttl       time.Duration
 	token     uint64 // zero while waiting
@@ -142,9 +142,9 @@ func (g *cluster) checkRound(p *claim) string {
 	case p.req.Round == "" || running:
 		return ""
 	case state.done:
-		return api.RoundDone
-	case state.count >= max(1, p.req.Attempts):
-		return api.RoundFailed
+		return api.CodeRoundDone
+	case state.count >= max(1, p.req.MaxAttempts):
+		return api.CodeRoundFailed
 	}
 	return ""
 }
@@ -206,7 +206,7 @@ func (g *cluster) release(lease, exit string, unused bool) *api.Problem {
 }
 
 func (g *cluster) leaseEndedProblem(lease string) *api.Problem {
-	p := newProblem(http.StatusGone, api.LeaseEnded, "lease is no longer valid")
+	p := newProblem(http.StatusGone, api.CodeLeaseEnded, "lease is no longer valid")
 	p.Reason = cmp.Or(g.tombstones[lease], "expired")
 	return p
 }
@@ -260,7 +260,7 @@ func (p *claim) holder() api.Holder {
 	h := api.Holder{Owner: p.req.Owner, Token: p.token, HeldFor: api.MillisecondsOf(time.Since(p.grantedAt)),
 		ExpiresIn: p.validFor(), Metadata: p.req.Metadata}
 	if p.forced {
-		h.Ended = "forced"
+		h.EndReason = "force_released"
 	}
 	return h
 }
@@ -293,7 +293,7 @@ func (g *cluster) electionState(name string) (any, uint64) {
 			e.Candidates = append(e.Candidates, api.Candidate{Owner: h.Owner, Value: p.req.Value, Metadata: h.Metadata})
 		} else {
 			e.Leader = &api.Leader{Owner: h.Owner, Value: p.req.Value, Token: h.Token, HeldFor: h.HeldFor,
-				ExpiresIn: h.ExpiresIn, Metadata: h.Metadata, Ended: h.Ended}
+				ExpiresIn: h.ExpiresIn, Metadata: h.Metadata, EndReason: h.EndReason}
 		}
 	}
 	return e, e.Index

@@ -43,7 +43,7 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	go func() {
 		defer close(closed)
 		for dec := json.NewDecoder(r.Body); ; {
-			var req api.PipelineCall
+			var req api.PipelineRequest
 			if dec.Decode(&req) != nil || !s.waitUntilResponsive() {
 				return
 			}
@@ -84,46 +84,46 @@ func (c *pipelineConn) close() {
 }
 
 // handleRequest handles one pipeline request.
-func (c *pipelineConn) handleRequest(req *api.PipelineCall) {
+func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
 	g, p := c.sidecar.cluster, c.sidecar.cluster.findClaim(req.Lease)
-	switch req.Do {
-	case "alive":
-		alive := &api.PipelineAlive{ID: req.ID, Status: http.StatusOK, Holds: []api.PipelineValid{}}
+	switch req.Op {
+	case "keepalive":
+		alive := &api.PipelineKeepAlive{ID: req.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
 		for _, p := range g.claims {
 			if p.conn == c && p.token != 0 && !p.forced {
-				alive.Holds = append(alive.Holds, api.PipelineValid{ValidFor: p.validFor(), Calls: []uint64{p.req.ID}})
+				alive.Holds = append(alive.Holds, api.LeaseValidity{ValidFor: p.validFor(), RequestIDs: []uint64{p.req.ID}})
 			}
 		}
 		c.send(alive)
 	case "cancel":
 		for _, p := range g.claims {
-			if p.conn == c && p.req.ID == req.Call {
+			if p.conn == c && p.req.ID == req.RequestID {
 				g.removeClaim(p, "disconnected")
 				break
 			}
 		}
-		c.send(&api.PipelineCancelled{ID: req.ID, Status: http.StatusOK, Found: true})
+		c.send(&api.PipelineCancelResponse{ID: req.ID, Status: http.StatusOK, Found: true})
 	case "release":
 		exit := ""
-		if req.Exit != nil {
-			exit = strconv.Itoa(*req.Exit)
+		if req.ExitCode != nil {
+			exit = strconv.Itoa(*req.ExitCode)
 		}
-		if prob := g.release(req.Lease, exit, req.Unused); prob != nil {
+		if prob := g.release(req.Lease, exit, req.NotStarted); prob != nil {
 			c.reject(req.ID, prob)
 			return
 		}
-		c.send(&api.PipelineReleased{ID: req.ID, Status: http.StatusOK, Released: api.Released{Name: req.Name, State: "released"}})
+		c.send(&api.PipelineReleaseResponse{ID: req.ID, Status: http.StatusOK, ReleaseResponse: api.ReleaseResponse{Name: req.Name, State: "released"}})
 	case "renew", "resume", "hold":
 		switch {
-		case p != nil && (p.token != 0 || req.Do == "hold"):
+		case p != nil && (p.token != 0 || req.Op == "hold"):
 			c.renewClaim(p, req)
-		case req.Do == "hold" && g.tombstones[req.Lease] == "":
+		case req.Op == "hold" && g.tombstones[req.Lease] == "":
 			c.addClaim(req)
 		default:
 			c.reject(req.ID, g.leaseEndedProblem(req.Lease))
 		}
 	default:
-		c.reject(req.ID, newProblem(http.StatusBadRequest, api.InvalidRequest, "clienttest does not support "+req.Do))
+		c.reject(req.ID, newProblem(http.StatusBadRequest, api.CodeInvalidRequest, "clienttest does not support "+req.Op))
 	}
 }
 
@@ -132,8 +132,8 @@ func (c *pipelineConn) reject(id uint64, p *api.Problem) {
 }
 
 // renewClaim renews a claim. Unless the operation is renew, it also attaches the claim to this connection.
-func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineCall) {
-	if req.Do == "renew" {
+func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
+	if req.Op == "renew" {
 		resp := p.grantMessage(http.StatusOK)
 		resp.ID = req.ID
 		c.send(resp)
@@ -149,7 +149,7 @@ func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineCall) {
 }
 
 // addClaim enqueues a claim. The enclosing [cluster.update] then grants it or reports its position.
-func (c *pipelineConn) addClaim(req *api.PipelineCall) {
+func (c *pipelineConn) addClaim(req *api.PipelineRequest) {
 	g, p := c.sidecar.cluster, &claim{req: *req, conn: c, names: req.Names, ttl: 15 * time.Second}
 	if len(p.names) == 0 {
 		p.names = []string{req.Name}
@@ -165,13 +165,13 @@ func (c *pipelineConn) addClaim(req *api.PipelineCall) {
 	}
 	wait, _ := time.ParseDuration(req.Wait)
 	if wait == 0 && !g.canGrant(len(g.claims)-1) {
-		g.rejectWaiter(p, http.StatusLocked, api.LockHeld)
+		g.rejectWaiter(p, http.StatusLocked, api.CodeLockHeld)
 		return
 	}
 	time.AfterFunc(wait, func() {
 		g.update(func() {
 			if p.token == 0 && g.findClaim(req.Lease) == p {
-				g.rejectWaiter(p, http.StatusLocked, api.WaitTimeout)
+				g.rejectWaiter(p, http.StatusLocked, api.CodeWaitTimeout)
 			}
 		})
 	})

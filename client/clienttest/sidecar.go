@@ -41,8 +41,8 @@ type Sidecar struct {
 // New returns the only sidecar of a new cluster. It is shut down when the test finishes.
 func New(t testing.TB) *Sidecar { return newSidecar(t, newCluster()) }
 
-// Beside returns an additional sidecar in the same cluster. It continues to grant locks while s is stopped.
-func (s *Sidecar) Beside() *Sidecar { return newSidecar(s.t, s.cluster) }
+// NewPeer returns an additional sidecar in the same cluster. It continues to grant locks while s is stopped.
+func (s *Sidecar) NewPeer() *Sidecar { return newSidecar(s.t, s.cluster) }
 
 func newSidecar(t testing.TB, g *cluster) *Sidecar {
 	s := &Sidecar{t: t, cluster: g, conns: make(chan net.Conn), closed: make(chan struct{}), responsive: make(chan struct{})}
@@ -81,7 +81,7 @@ func (s *Sidecar) ForceRelease(name string) {
 			if p.token != 0 && p.covers(name) && !p.forced {
 				p.forced, p.expiresAt = true, time.Now().Add(p.ttl)
 				s.cluster.bumpIndex(p)
-				p.send(&api.PipelineEvent{ID: p.req.ID, Event: "lost", Reason: "forced"})
+				p.send(&api.PipelineEvent{ID: p.req.ID, Event: "lost", Reason: "force_released"})
 			}
 		}
 	})
@@ -228,11 +228,11 @@ func leaseFromRequest(r *http.Request) string {
 
 func (s *Sidecar) handleRelease(w http.ResponseWriter, r *http.Request) {
 	s.cluster.update(func() {
-		if prob := s.cluster.release(leaseFromRequest(r), r.FormValue("exit"), r.FormValue("unused") == "true"); prob != nil {
+		if prob := s.cluster.release(leaseFromRequest(r), r.FormValue("exit_code"), r.FormValue("not_started") == "true"); prob != nil {
 			writeJSON(w, prob.Status, prob)
 			return
 		}
-		writeJSON(w, http.StatusOK, &api.Released{Name: r.PathValue("name"), State: "released"})
+		writeJSON(w, http.StatusOK, &api.ReleaseResponse{Name: r.PathValue("name"), State: "released"})
 	})
 }
 

@@ -42,7 +42,7 @@ func TestSidecar_FakeTime_GrantsAndForceReleases(t *testing.T) {
 func TestSidecar_Hangs_LockExpiresForClientAndCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)
-		other := s.Beside().Client()
+		other := s.NewPeer().Client()
 		l, err := s.Client().Lock(t.Context(), "nightly", client.LockOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -82,7 +82,7 @@ func TestSidecar_MultiLockAndLimits_MatchRealCluster(t *testing.T) {
 		if err != nil || len(state.Holders) != 2 {
 			t.Errorf("%+v, %v", state, err)
 		}
-		both, err := c.LockAll(t.Context(), []string{"a", "b"}, client.HoldOptions{})
+		both, err := c.LockAll(t.Context(), []string{"a", "b"}, client.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -98,13 +98,13 @@ func TestSidecar_MultiLockAndLimits_MatchRealCluster(t *testing.T) {
 func TestSidecar_Round_RunsUntilDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clienttest.New(t).Client()
-		tonight := client.LockOptions{Round: "2026-12-22", Attempts: 2}
+		tonight := client.LockOptions{Round: "2026-12-22", MaxAttempts: 2}
 		for _, code := range []uint8{1, 0} {
 			l, err := c.Lock(t.Context(), "report", tonight)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := l.ReleaseExit(t.Context(), code); err != nil {
+			if err := l.ReleaseWithExitCode(t.Context(), code); err != nil {
 				t.Error(err)
 			}
 		}
@@ -117,7 +117,7 @@ func TestSidecar_Round_RunsUntilDone(t *testing.T) {
 func TestSidecar_Election_IsObserved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)
-		leader, err := s.Client().Campaign(t.Context(), "mailer", "one", client.HoldOptions{})
+		leader, err := s.Client().Campaign(t.Context(), "mailer", "one", client.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -155,7 +155,7 @@ func TestSidecar_SavedValue_IsVisibleToNextHolder(t *testing.T) {
 			}
 		}
 		s.Hang()
-		next, err := s.Beside().Client().Lock(t.Context(), "import", client.LockOptions{})
+		next, err := s.NewPeer().Client().Lock(t.Context(), "import", client.LockOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

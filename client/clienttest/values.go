@@ -32,7 +32,7 @@ func (s *Sidecar) handleGetValue(w http.ResponseWriter, r *http.Request) {
 	defer s.cluster.mu.Unlock()
 	switch v := s.cluster.values[r.PathValue("name")]; {
 	case v == nil:
-		writeJSON(w, http.StatusNotFound, newProblem(http.StatusNotFound, api.NoValue, ""))
+		writeJSON(w, http.StatusNotFound, newProblem(http.StatusNotFound, api.CodeNoValue, ""))
 	case r.FormValue("raw") == "true":
 		_, _ = w.Write(v.Data())
 	default:
@@ -54,7 +54,7 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 		}
 		delete(g.values, name)
 		if r.Method == http.MethodDelete {
-			writeJSON(w, http.StatusOK, &api.ValueDeleted{Name: name, State: "deleted"})
+			writeJSON(w, http.StatusOK, &api.DeleteValueResponse{Name: name, State: "deleted"})
 			return
 		}
 		g.token++
@@ -64,7 +64,7 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 			v.Value, v.Base64 = new(string(data)), nil
 		}
 		g.values[name] = v
-		writeJSON(w, http.StatusOK, &api.ValueStored{Name: name, State: "stored", Version: g.token, Size: len(data)})
+		writeJSON(w, http.StatusOK, &api.PutValueResponse{Name: name, State: "stored", Version: g.token, Size: len(data)})
 	})
 }
 
@@ -74,9 +74,9 @@ func (g *cluster) checkWrite(name, token, version string) *api.Problem {
 		return p.covers(name) && !p.forced && p.token != 0 && strconv.FormatUint(p.token, 10) == token
 	}
 	if token != "" && !slices.ContainsFunc(g.claims, holds) {
-		return newProblem(http.StatusPreconditionFailed, api.StaleToken, "")
+		return newProblem(http.StatusPreconditionFailed, api.CodeStaleToken, "")
 	}
-	prob := newProblem(http.StatusPreconditionFailed, api.ValueChanged, "")
+	prob := newProblem(http.StatusPreconditionFailed, api.CodeVersionMismatch, "")
 	if v := g.values[name]; v != nil {
 		prob.Version = v.Version
 	}

@@ -18,7 +18,7 @@ const (
 
 var background = context.Background()
 
-func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
+func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.LeaseOptions) *Elector {
 	t.Helper()
 	e, err := Start(s.Client(), "scheduler", "10.0.0.1:80", o)
 	if err != nil {
@@ -28,7 +28,7 @@ func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *E
 }
 
 // startLeader returns an Elector that has won its election.
-func startLeader(t *testing.T, s *fakesidecar.Sidecar, o client.HoldOptions) *Elector {
+func startLeader(t *testing.T, s *fakesidecar.Sidecar, o client.LeaseOptions) *Elector {
 	t.Helper()
 	e := startElector(t, s, o)
 	asked := s.Next(campaign)
@@ -58,7 +58,7 @@ func releaseElector(t *testing.T, s *fakesidecar.Sidecar, e *Elector) {
 
 func TestElector_SidecarDown_LeadsUntilGracePeriod(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startLeader(t, s, client.HoldOptions{Grace: 2 * time.Second})
+		e := startLeader(t, s, client.LeaseOptions{Grace: 2 * time.Second})
 		s.Down.Store(true)
 		time.Sleep(13*time.Second - time.Millisecond)
 		if err := e.IsLeader(background); err != nil {
@@ -74,8 +74,8 @@ func TestElector_SidecarDown_LeadsUntilGracePeriod(t *testing.T) {
 
 func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startLeader(t, s, client.HoldOptions{Grace: 2 * time.Second})
-		s.Next(renewal).Refuse(410, "lease_ended", `"reason":"forced"`)
+		e := startLeader(t, s, client.LeaseOptions{Grace: 2 * time.Second})
+		s.Next(renewal).Refuse(410, "lease_ended", `"reason":"force_released"`)
 		lost := time.Now()
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrLost) {
 			t.Errorf("after the loss: %v", err)
@@ -93,7 +93,7 @@ func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 
 func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startElector(t, s, client.HoldOptions{})
+		e := startElector(t, s, client.LeaseOptions{})
 		s.Next(campaign).Refuse(403, "forbidden")
 		again := s.Next(campaign)
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrForbidden) {
@@ -109,7 +109,7 @@ func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 
 func TestElector_ReleasedInQueue_LeavesQueue(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startElector(t, s, client.HoldOptions{})
+		e := startElector(t, s, client.LeaseOptions{})
 		s.Next(campaign).Standby()
 		waits := s.Next(renewal)
 		releaseElector(t, s, e)
@@ -121,7 +121,7 @@ func TestElector_ReleasedInQueue_LeavesQueue(t *testing.T) {
 
 func TestElector_LeadershipReleased_CampaignsAgain(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		e := startLeader(t, s, client.HoldOptions{})
+		e := startLeader(t, s, client.LeaseOptions{})
 		l, err := e.Leadership()
 		if err != nil {
 			t.Fatal(err)
@@ -144,10 +144,10 @@ func TestStart_InvalidParameters_ReturnsError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(c, "a/b", "", client.HoldOptions{}); !errors.Is(err, client.ErrInvalid) {
+	if _, err := Start(c, "a/b", "", client.LeaseOptions{}); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("a name with a slash: %v", err)
 	}
-	if _, err = Start(c, "a", "", client.HoldOptions{Grace: time.Minute}); !errors.Is(err, client.ErrInvalid) {
+	if _, err = Start(c, "a", "", client.LeaseOptions{Grace: time.Minute}); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("a grace longer than the TTL: %v", err)
 	}
 }

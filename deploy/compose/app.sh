@@ -7,13 +7,13 @@ while read -r lease </proc/sys/kernel/random/uuid; do
       last=
       while read -r line; do
         case $line in
-          "$last" | *'"event":"alive"'*) ;;
-          *'"event":"leading"'*) echo "$name is in charge: $line" ;;
-          *) echo "$name hears: $line" ;;
+          "$last" | *'"event":"keepalive"'*) ;;
+          *'"event":"leading"'*) echo "$name is the leader: $line" ;;
+          *) echo "$name received: $line" ;;
         esac
         last=$line
       done
-      [ -z "$last" ] || echo "$name is connected to no sidecar, and not in charge"
+      [ -z "$last" ] || echo "$name is disconnected from the sidecar and is not leading"
       case $last in *'"event":"lost"'* | *'"code":"lease_'*) ;; *) false ;; esac # the lease is gone; use a new one
     }
   do

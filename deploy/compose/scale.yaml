@@ -7,11 +7,11 @@ services:
     image: ${SIDELOCK_IMAGE:-sidelock}
     build: ../..
     environment:
-      SIDELOCK_CLUSTER_SIZE: "1"
+      SIDELOCK_BOOTSTRAP_EXPECT: "1"
       SIDELOCK_API_ADDR: ":5625" # reachable only from this network unless you publish the port
       SIDELOCK_ALLOW_HOST: sidelock
-      SIDELOCK_API_WITHOUT_KEYS: "true"
-      SIDELOCK_API_WITHOUT_TLS: "true"
+      SIDELOCK_API_INSECURE_NO_AUTH: "true"
+      SIDELOCK_API_INSECURE_NO_TLS: "true"
     volumes: [locks:/data]
     restart: unless-stopped
 

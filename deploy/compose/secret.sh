@@ -2,5 +2,5 @@
 set -eu
 umask 077
 cd /secret
-[ -s peer.secret ] || { head -c 32 /dev/urandom | base64 > drawn && mv drawn peer.secret; }
+[ -s peer.secret ] || { head -c 32 /dev/urandom | base64 > peer.secret.tmp && mv peer.secret.tmp peer.secret; }
 chown 65532:65532 peer.secret

@@ -1,4 +1,5 @@
-# Exposes the web UI of sidecar-1 on this machine at http://localhost:5625/ui. See docs/containers.md for usage.
+# Exposes the web UI of sidecar-1 on this machine at http://localhost:5625/ui. See docs/operations/containers.md for
+# usage.
 #
 # Every container on the network of compose.yaml can then acquire and release locks through this sidecar.
 
@@ -8,5 +9,5 @@ services:
   sidecar-1:
     environment:
       SIDELOCK_API_ADDR: 0.0.0.0:5625
-      SIDELOCK_API_WITHOUT_KEYS: "true"
-      SIDELOCK_API_WITHOUT_TLS: "true"
+      SIDELOCK_API_INSECURE_NO_AUTH: "true"
+      SIDELOCK_API_INSECURE_NO_TLS: "true"

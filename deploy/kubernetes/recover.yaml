@@ -1,5 +1,5 @@
-# Runs `sidelock recover` on the volume of a stopped sidecar. Follow the steps in docs/kubernetes.md: compare all
-# surviving PersistentVolumeClaims with --show, then recover the best one with --yes.
+# Runs `sidelock recover` on the volume of a stopped sidecar. Follow the steps in docs/operations/kubernetes.md: compare
+# all surviving PersistentVolumeClaims with --show, then recover the best one with --yes.
 apiVersion: v1
 kind: Pod
 metadata:

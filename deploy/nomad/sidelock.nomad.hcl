@@ -43,7 +43,7 @@ job "web" {
       port     = "ops"
       check {
         type     = "http"
-        path     = "/readyz?settled=1" # an update waits for a voter that it has stopped
+        path     = "/readyz?stable=1" # makes a rolling update wait for the voter that it stopped
         interval = "5s"
         timeout  = "2s"
       }
@@ -60,7 +60,8 @@ job "web" {
         sidecar = true
       }
 
-      # 5 s to drain, 15 s to leave, 7 s to shut down. Nomad allows at most 30 s unless you raise max_kill_timeout.
+      # The sidecar needs up to 5 s to drain, 15 s to leave the cluster, and 7 s to shut down. Nomad allows at most 30 s
+      # unless you raise max_kill_timeout.
       kill_timeout = "30s"
 
       config {
@@ -81,7 +82,7 @@ job "web" {
         SIDELOCK_PEER_SECRET_FILE = "${NOMAD_SECRETS_DIR}/peer.secret"
         SIDELOCK_OPS_ADDR         = ":5627"
         SIDELOCK_CLUSTER_NAME     = "web"
-        SIDELOCK_CLUSTER_SIZE     = "3"
+        SIDELOCK_BOOTSTRAP_EXPECT = "3"
         SIDELOCK_JOIN             = "file:${NOMAD_TASK_DIR}/peers"
         SIDELOCK_DRAIN_TIMEOUT    = "5s" # the application has already exited
         SIDELOCK_LOG_FORMAT       = "json"
@@ -99,7 +100,7 @@ job "web" {
 EOF
       }
 
-      # The peer secret, also reloaded without a restart (docs/security.md).
+      # The peer secret, also reloaded without a restart (docs/operations/security.md).
       template {
         destination = "secrets/peer.secret"
         change_mode = "noop"

@@ -12,7 +12,7 @@ restapi:
   connect_address: 10.0.0.1:8008
 
 bootstrap:
-  # Read when the first machine creates the cluster. Later, use `patronictl edit-config`.
+  # Patroni reads this section only when it bootstraps the cluster. To change it later, use `patronictl edit-config`.
   dcs:
     ttl: 30
     loop_wait: 10

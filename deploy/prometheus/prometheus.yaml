@@ -1,7 +1,7 @@
 # Three alternatives for discovering the sidecars; keep one. Each sidecar needs --ops-addr, usually on port 5627.
 #
 # The alerts and the dashboard require a separate job for each cluster, with "sidelock" in the job name. Two clusters in
-# one job trigger the SidelockSeveralClusters alert.
+# one job trigger the SidelockMultipleClusters alert.
 
 global:
   scrape_interval: 15s
@@ -22,20 +22,20 @@ scrape_configs:
     file_sd_configs:
       - files: ["sidelock.d/*.json"]
 
-  # The pods from ../kubernetes, selected by the sidelock-group label. With the Prometheus operator, use the PodMonitor
+  # The pods from ../kubernetes, selected by the sidelock-cluster label. With the Prometheus operator, use the PodMonitor
   # instead.
   - job_name: sidelock-pods
     kubernetes_sd_configs:
       - role: pod
     relabel_configs:
-      - source_labels: [__meta_kubernetes_pod_container_port_name, __meta_kubernetes_pod_label_sidelock_group]
+      - source_labels: [__meta_kubernetes_pod_container_port_name, __meta_kubernetes_pod_label_sidelock_cluster]
         regex: ops;.+
         action: keep
       # Ignore terminated pods.
       - source_labels: [__meta_kubernetes_pod_phase]
         regex: Succeeded|Failed
         action: drop
-      - source_labels: [__meta_kubernetes_namespace, __meta_kubernetes_pod_label_sidelock_group]
+      - source_labels: [__meta_kubernetes_namespace, __meta_kubernetes_pod_label_sidelock_cluster]
         separator: /
         target_label: job
         replacement: sidelock-$1

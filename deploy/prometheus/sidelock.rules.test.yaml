@@ -1,12 +1,12 @@
 # Each alert has a case that fires it, along with similar series that must not. The job "sidelock" is the cluster under
-# test, and "sidelock-well" is a healthy cluster.
+# test, and "sidelock-healthy" is a healthy cluster.
 # Run: promtool test rules sidelock.rules.test.yaml
 
 rule_files: [sidelock.rules.yaml]
 evaluation_interval: 15s
 
 tests:
-  - name: a sidecar that cannot be scraped
+  - name: one target is down
     interval: 15s
     input_series:
       - {series: 'up{job="sidelock", instance="a"}', values: '1x4 0x40'}
@@ -22,20 +22,20 @@ tests:
             exp_annotations:
               summary: "sidelock: a cannot be scraped"
               description: "Locks remain available as long as the cluster has quorum. Run `sidelock status` on that machine. If the sidecar does not respond, check its latest log entries."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocktargetdown
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktargetdown
           - exp_labels: {severity: warning, job: default/web-sidelock, instance: c}
             exp_annotations:
               summary: "default/web-sidelock: c cannot be scraped"
               description: "Locks remain available as long as the cluster has quorum. Run `sidelock status` on that machine. If the sidecar does not respond, check its latest log entries."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocktargetdown
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktargetdown
 
   - name: no Raft leader
     interval: 15s
     input_series:
       - {series: 'sidelock_raft_has_leader{job="sidelock", instance="a"}', values: '1x8 0x40'}
       - {series: 'sidelock_raft_has_leader{job="sidelock", instance="b"}', values: '1x8 0x40'}
-      - {series: 'sidelock_raft_has_leader{job="sidelock-well", instance="a"}', values: '1x8 0x40'} # partitioned
-      - {series: 'sidelock_raft_has_leader{job="sidelock-well", instance="b"}', values: '1x48'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-healthy", instance="a"}', values: '1x8 0x40'} # partitioned
+      - {series: 'sidelock_raft_has_leader{job="sidelock-healthy", instance="b"}', values: '1x48'}
     alert_rule_test:
       - {alertname: SidelockNoLeader, eval_time: 2m30s, exp_alerts: []} # an election
       - alertname: SidelockNoLeader
@@ -45,32 +45,32 @@ tests:
             exp_annotations:
               summary: "sidelock: the cluster has no Raft leader"
               description: "No lock can be granted or renewed. Lock holders will stop working when their TTL expires. Run `sidelock status` to find the missing voters, and restart them."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocknoleader
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknoleader
 
-  - name: a nightly job that nobody has done
+  - name: a nightly round is overdue
     interval: 5m
     input_series:
-      - {series: 'sidelock_round_undone_seconds{job="sidelock", instance="a", name="nightly"}', values: '0x3 0+300x20'}
-      - {series: 'sidelock_round_undone_seconds{job="sidelock", instance="b", name="nightly"}', values: '0x3 0+300x20'}
-      - {series: 'sidelock_round_undone_seconds{job="sidelock", instance="a", name="report"}', values: '0x3 300 600 0x20'} # started late
-      - {series: 'sidelock_round_undone_seconds{job="sidelock", instance="a", name="retired"}', values: '604200+300x20'} # for a week
+      - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="a", name="nightly"}', values: '0x3 0+300x20'}
+      - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="b", name="nightly"}', values: '0x3 0+300x20'}
+      - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="a", name="report"}', values: '0x3 300 600 0x20'} # started late
+      - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="a", name="retired"}', values: '604200+300x20'} # for a week
     alert_rule_test:
-      - {alertname: SidelockRoundUndone, eval_time: 35m, exp_alerts: []}
-      - alertname: SidelockRoundUndone
+      - {alertname: SidelockRoundOverdue, eval_time: 35m, exp_alerts: []}
+      - alertname: SidelockRoundOverdue
         eval_time: 80m
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock, name: nightly}
             exp_annotations:
               summary: "sidelock: job nightly has been overdue for 1h 0m 0s"
               description: "A round of this job is due but has not started, or has failed. `sidelock show nightly` shows the last round, with its machine and exit code."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockroundundone
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
 
-  - name: a Raft leader that commits nothing
+  - name: the Raft leader cannot commit
     interval: 15s
     input_series:
       - {series: 'sidelock_raft_commit_wait_seconds{job="sidelock", instance="a"}', values: '0x8 0+15x40'}
       - {series: 'sidelock_raft_commit_wait_seconds{job="sidelock", instance="b"}', values: '0x48'}
-      - {series: 'sidelock_raft_commit_wait_seconds{job="sidelock-well", instance="a"}', values: '0.002x8 7 0.002x40'} # another voter takes over
+      - {series: 'sidelock_raft_commit_wait_seconds{job="sidelock-healthy", instance="a"}', values: '0.002x8 7 0.002x40'} # another voter takes over
     alert_rule_test:
       - {alertname: SidelockNoCommits, eval_time: 2m30s, exp_alerts: []}
       - alertname: SidelockNoCommits
@@ -80,16 +80,16 @@ tests:
             exp_annotations:
               summary: "sidelock: the Raft leader has committed nothing for 2m 0s"
               description: "No lock can be granted or renewed. The voters respond, but log entries are not replicated to a quorum. Check their disks and the network between them, especially its MTU."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocknocommits
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknocommits
 
-  - name: no sidecar can be scraped
+  - name: all targets are down
     interval: 15s
     input_series:
       - {series: 'up{job="sidelock", instance="a"}', values: '1x8 0x40'}
       - {series: 'up{job="sidelock", instance="b"}', values: '1x4 0x44'}
       - {series: 'sidelock_raft_has_leader{job="sidelock", instance="a"}', values: '1x8 stale'}
       - {series: 'sidelock_raft_has_leader{job="sidelock", instance="b"}', values: '1x4 stale'}
-      - {series: 'up{job="sidelock-well", instance="a"}', values: '1x8 0x2 1x38'} # a single-node cluster restarts
+      - {series: 'up{job="sidelock-healthy", instance="a"}', values: '1x8 0x2 1x38'} # a single-node cluster restarts
       - {series: 'up{job="sidelock-part", instance="a"}', values: '0x48'}
       - {series: 'up{job="sidelock-part", instance="b"}', values: '1x48'}
       - {series: 'up{job="node", instance="a"}', values: '0x48'} # an unrelated job
@@ -103,58 +103,58 @@ tests:
             exp_annotations:
               summary: "sidelock: no sidecar can be scraped"
               description: "Run `sidelock status` on one of their machines. If it prints `healthy`, the problem is between Prometheus and the sidecars. If no sidecar is running, no lock can be granted or renewed."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockdown
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockdown
 
   - name: no failure tolerance left
     interval: 15s
     input_series:
       - {series: 'sidelock_raft_failure_tolerance{job="sidelock", instance="a"}', values: '1x8 0x40'}
       - {series: 'sidelock_raft_failure_tolerance{job="sidelock", instance="b"}', values: '1x8 0x40'}
-      - {series: 'sidelock_sidecars{job="sidelock", instance="a", role="voter"}', values: '3x48'}
-      - {series: 'sidelock_sidecars{job="sidelock", instance="a", role="spare"}', values: '0x48'}
-      - {series: 'sidelock_sidecars{job="sidelock", instance="b", role="voter"}', values: '3x48'}
-      - {series: 'sidelock_raft_failure_tolerance{job="sidelock-well", instance="a"}', values: '0x48'} # a single-node cluster
-      - {series: 'sidelock_sidecars{job="sidelock-well", instance="a", role="voter"}', values: '1x48'}
+      - {series: 'sidelock_nodes{job="sidelock", instance="a", role="voter"}', values: '3x48'}
+      - {series: 'sidelock_nodes{job="sidelock", instance="a", role="non-voter"}', values: '0x48'}
+      - {series: 'sidelock_nodes{job="sidelock", instance="b", role="voter"}', values: '3x48'}
+      - {series: 'sidelock_raft_failure_tolerance{job="sidelock-healthy", instance="a"}', values: '0x48'} # a single-node cluster
+      - {series: 'sidelock_nodes{job="sidelock-healthy", instance="a", role="voter"}', values: '1x48'}
       # Two of three machines reboot in sequence, taking four minutes each.
       - {series: 'sidelock_raft_failure_tolerance{job="sidelock-rolling", instance="a"}', values: '1x4 0x15 1x1 0x15 1x20'}
-      - {series: 'sidelock_sidecars{job="sidelock-rolling", instance="a", role="voter"}', values: '3x60'}
+      - {series: 'sidelock_nodes{job="sidelock-rolling", instance="a", role="voter"}', values: '3x60'}
     alert_rule_test:
-      - {alertname: SidelockNoTolerance, eval_time: 4m, exp_alerts: []}
-      - {alertname: SidelockNoTolerance, eval_time: 5m, exp_alerts: []}
-      - alertname: SidelockNoTolerance
+      - {alertname: SidelockNoFailureTolerance, eval_time: 4m, exp_alerts: []}
+      - {alertname: SidelockNoFailureTolerance, eval_time: 5m, exp_alerts: []}
+      - alertname: SidelockNoFailureTolerance
         eval_time: 9m
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
               summary: "sidelock: one more voter failure will cause quorum loss"
               description: "Locks are still available. Run `sidelock members` to find the missing node, then restart it or add another one."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocknotolerance
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknofailuretolerance
 
-  - name: more than one group where one is meant
+  - name: multiple clusters in one job
     interval: 15s
     input_series:
       - {series: 'sidelock_cluster_info{job="sidelock", instance="a", cluster_id="c1"}', values: '1x48'}
       - {series: 'sidelock_cluster_info{job="sidelock", instance="b", cluster_id="c1"}', values: '1x48'}
       - {series: 'sidelock_cluster_info{job="sidelock", instance="c", cluster_id="c2"}', values: '_x8 1x40'}
-      - {series: 'sidelock_cluster_info{job="sidelock-well", instance="a", cluster_id="c3"}', values: '1x48'}
+      - {series: 'sidelock_cluster_info{job="sidelock-healthy", instance="a", cluster_id="c3"}', values: '1x48'}
     alert_rule_test:
-      - {alertname: SidelockSeveralClusters, eval_time: 2m, exp_alerts: []}
-      - alertname: SidelockSeveralClusters
+      - {alertname: SidelockMultipleClusters, eval_time: 2m, exp_alerts: []}
+      - alertname: SidelockMultipleClusters
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock}
             exp_annotations:
               summary: "sidelock: 2 clusters instead of one (split brain)"
               description: "Each cluster can grant the same lock, so two jobs may run concurrently. Keep one cluster, and see the runbook for how to move the other nodes into it."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockseveralclusters
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockmultipleclusters
 
   - name: leases expire faster than usual
     interval: 1m
     input_series:
-      - {series: 'sidelock_leases_ended_total{job="sidelock", instance="a", reason="expired"}', values: '0+1x90 110+20x30'}
-      - {series: 'sidelock_leases_ended_total{job="sidelock", instance="a", reason="released"}', values: '0+100x120'}
-      - {series: 'sidelock_leases_ended_total{job="sidelock-well", instance="a", reason="expired"}', values: '0+30x120'} # a steady rate
-      - {series: 'sidelock_leases_ended_total{job="sidelock-few", instance="a", reason="expired"}', values: '0x90 1x1 2x28'} # only two, after none
+      - {series: 'sidelock_grants_ended_total{job="sidelock", instance="a", reason="expired"}', values: '0+1x90 110+20x30'}
+      - {series: 'sidelock_grants_ended_total{job="sidelock", instance="a", reason="released"}', values: '0+100x120'}
+      - {series: 'sidelock_grants_ended_total{job="sidelock-healthy", instance="a", reason="expired"}', values: '0+30x120'} # a steady rate
+      - {series: 'sidelock_grants_ended_total{job="sidelock-few", instance="a", reason="expired"}', values: '0x90 1x1 2x28'} # too few to alert on
     alert_rule_test:
       - {alertname: SidelockExpirySpike, eval_time: 90m, exp_alerts: []}
       - alertname: SidelockExpirySpike
@@ -164,7 +164,7 @@ tests:
             exp_annotations:
               summary: "sidelock: 100 leases expired within 5 minutes, far more than usual"
               description: "Lock holders are crashing, pausing, or failing to release their locks, which other clients may now hold. Run `sidelock watch` to see each expiring lock and its holder."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockexpiryspike
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockexpiryspike
 
   - name: the Raft leader changes too often
     interval: 15s
@@ -172,16 +172,16 @@ tests:
       - {series: 'sidelock_raft_term{job="sidelock", instance="a"}', values: '2x40 2+1x20 22x40'}
       - {series: 'sidelock_raft_term{job="sidelock", instance="b"}', values: '2x100'} # down, so its term is stale
       - {series: 'sidelock_raft_leader_changes_total{job="sidelock", instance="a"}', values: '2x40 2+2x20 42x40'}
-      - {series: 'sidelock_raft_term{job="sidelock-well", instance="a"}', values: '2x40 3x5 4x5 5x50'} # a rolling restart
+      - {series: 'sidelock_raft_term{job="sidelock-healthy", instance="a"}', values: '2x40 3x5 4x5 5x50'} # a rolling restart
       - {series: 'sidelock_raft_term{job="sidelock-five", instance="a"}', values: '2x40 3x3 4x3 5x3 6x3 7x50'} # the same with five voters
       - {series: 'sidelock_raft_term{job="sidelock-link", instance="a"}', values: '2x100'}
       - {series: 'sidelock_raft_term{job="sidelock-link", instance="b"}', values: '_x30 1x10 2x60'} # returns after a long outage
       - {series: 'sidelock_raft_leader_changes_total{job="sidelock-link", instance="a"}', values: '1x100'}
       - {series: 'sidelock_raft_leader_changes_total{job="sidelock-link", instance="b"}', values: '_x30 0x10 0+3x60'} # its link is flapping
-      - {series: 'sidelock_sidecars{job="sidelock", instance="a", role="voter"}', values: '3x100'}
-      - {series: 'sidelock_sidecars{job="sidelock-well", instance="a", role="voter"}', values: '3x100'}
-      - {series: 'sidelock_sidecars{job="sidelock-five", instance="a", role="voter"}', values: '5x100'}
-      - {series: 'sidelock_sidecars{job="sidelock-link", instance="a", role="voter"}', values: '3x100'}
+      - {series: 'sidelock_nodes{job="sidelock", instance="a", role="voter"}', values: '3x100'}
+      - {series: 'sidelock_nodes{job="sidelock-healthy", instance="a", role="voter"}', values: '3x100'}
+      - {series: 'sidelock_nodes{job="sidelock-five", instance="a", role="voter"}', values: '5x100'}
+      - {series: 'sidelock_nodes{job="sidelock-link", instance="a", role="voter"}', values: '3x100'}
     alert_rule_test:
       - {alertname: SidelockLeaderFlapping, eval_time: 10m, exp_alerts: []}
       - alertname: SidelockLeaderFlapping
@@ -191,7 +191,7 @@ tests:
             exp_annotations:
               summary: "sidelock: the Raft leader changes too often"
               description: "Locks stay held, but requests wait up to a second at each change. A disk, the network or a machine is too slow. Run `sidelock doctor` on each machine."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockleaderflapping
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaderflapping
       - {alertname: SidelockLinkFlapping, eval_time: 10m, exp_alerts: []}
       - alertname: SidelockLinkFlapping
         eval_time: 20m
@@ -200,18 +200,18 @@ tests:
             exp_annotations:
               summary: "sidelock-link: b lost the Raft leader 58 times within 15 minutes, while other nodes did not"
               description: "Locks are still available, but requests to this node stall for up to a few seconds each time. Fix the network of that machine, or give it more CPU."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklinkflapping
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocklinkflapping
 
-  - name: a slow disk
+  - name: fsync is slow
     interval: 15s
     input_series: # writes that take 0.25 to 0.5 s: 2 in 100 on sidecar a, 2 in 1,000 on b
-      - {series: 'sidelock_fsync_seconds_bucket{job="sidelock", instance="a", le="0.1"}', values: '0+98x80'}
-      - {series: 'sidelock_fsync_seconds_bucket{job="sidelock", instance="a", le="0.25"}', values: '0+98x80'}
-      - {series: 'sidelock_fsync_seconds_bucket{job="sidelock", instance="a", le="0.5"}', values: '0+100x80'}
-      - {series: 'sidelock_fsync_seconds_bucket{job="sidelock", instance="a", le="+Inf"}', values: '0+100x80'}
-      - {series: 'sidelock_fsync_seconds_bucket{job="sidelock", instance="b", le="0.1"}', values: '0+998x80'}
-      - {series: 'sidelock_fsync_seconds_bucket{job="sidelock", instance="b", le="0.5"}', values: '0+1000x80'}
-      - {series: 'sidelock_fsync_seconds_bucket{job="sidelock", instance="b", le="+Inf"}', values: '0+1000x80'}
+      - {series: 'sidelock_fsync_duration_seconds_bucket{job="sidelock", instance="a", le="0.1"}', values: '0+98x80'}
+      - {series: 'sidelock_fsync_duration_seconds_bucket{job="sidelock", instance="a", le="0.25"}', values: '0+98x80'}
+      - {series: 'sidelock_fsync_duration_seconds_bucket{job="sidelock", instance="a", le="0.5"}', values: '0+100x80'}
+      - {series: 'sidelock_fsync_duration_seconds_bucket{job="sidelock", instance="a", le="+Inf"}', values: '0+100x80'}
+      - {series: 'sidelock_fsync_duration_seconds_bucket{job="sidelock", instance="b", le="0.1"}', values: '0+998x80'}
+      - {series: 'sidelock_fsync_duration_seconds_bucket{job="sidelock", instance="b", le="0.5"}', values: '0+1000x80'}
+      - {series: 'sidelock_fsync_duration_seconds_bucket{job="sidelock", instance="b", le="+Inf"}', values: '0+1000x80'}
     alert_rule_test:
       - {alertname: SidelockSlowFsync, eval_time: 4m, exp_alerts: []}
       - alertname: SidelockSlowFsync
@@ -221,19 +221,19 @@ tests:
             exp_annotations:
               summary: "sidelock: p99 fsync latency on a is 375ms"
               description: "Locks are still available, but acquiring them may be slow and the Raft leader may change. Check what else is writing to that disk."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockslowfsync
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockslowfsync
 
-  - name: a certificate that ends soon
+  - name: a certificate expires soon
     interval: 1m
     input_series: # time starts at 0; the first certificate expires after 14 days and 30 minutes
       - {series: 'sidelock_certificate_expiry_timestamp_seconds{job="sidelock", instance="a", use="peer"}', values: '1211400x60'}
-      - {series: 'sidelock_certificate_due_timestamp_seconds{job="sidelock", instance="a", use="peer"}', values: '1800x60'}
+      - {series: 'sidelock_certificate_renewal_timestamp_seconds{job="sidelock", instance="a", use="peer"}', values: '1800x60'}
       - {series: 'sidelock_certificate_expiry_timestamp_seconds{job="sidelock", instance="a", use="ca"}', values: '31536000x60'}
-      - {series: 'sidelock_certificate_due_timestamp_seconds{job="sidelock", instance="a", use="ca"}', values: '30326400x60'}
+      - {series: 'sidelock_certificate_renewal_timestamp_seconds{job="sidelock", instance="a", use="ca"}', values: '30326400x60'}
       - {series: 'sidelock_certificate_expiry_timestamp_seconds{job="sidelock", instance="b", use="peer"}', values: '1211400x20 31536000x40'} # replaced
-      - {series: 'sidelock_certificate_due_timestamp_seconds{job="sidelock", instance="b", use="peer"}', values: '1800x20 30326400x40'}
+      - {series: 'sidelock_certificate_renewal_timestamp_seconds{job="sidelock", instance="b", use="peer"}', values: '1800x20 30326400x40'}
       - {series: 'sidelock_certificate_expiry_timestamp_seconds{job="sidelock", instance="c", use="peer"}', values: '86400x60'} # valid for one day; not yet due for renewal
-      - {series: 'sidelock_certificate_due_timestamp_seconds{job="sidelock", instance="c", use="peer"}', values: '57600x60'}
+      - {series: 'sidelock_certificate_renewal_timestamp_seconds{job="sidelock", instance="c", use="peer"}', values: '57600x60'}
     alert_rule_test:
       - {alertname: SidelockCertificateExpiry, eval_time: 29m, exp_alerts: []}
       - alertname: SidelockCertificateExpiry
@@ -243,13 +243,13 @@ tests:
             exp_annotations:
               summary: "sidelock: the peer certificate of a expires in 13d 23h 50m 0s"
               description: "Once it expires, new connections will fail. Replace the file named in the sidecar's log, as described in the runbook. No restart is needed. If the new file is rejected, the reason is logged."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockcertificateexpiry
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockcertificateexpiry
 
-  - name: a certificate that has ended
+  - name: a certificate has expired
     interval: 15s
     input_series:
       - {series: 'sidelock_certificate_expiry_timestamp_seconds{job="sidelock", instance="a", use="peer"}', values: '300x60'}
-      - {series: 'sidelock_certificate_due_timestamp_seconds{job="sidelock", instance="a", use="peer"}', values: '0x60'}
+      - {series: 'sidelock_certificate_renewal_timestamp_seconds{job="sidelock", instance="a", use="peer"}', values: '0x60'}
     alert_rule_test:
       - alertname: SidelockCertificateExpiry
         eval_time: 14m
@@ -258,60 +258,60 @@ tests:
             exp_annotations:
               summary: "sidelock: the peer certificate of a expired 9m 0s ago"
               description: "Only established connections still work. The next network interruption will isolate this node, and the cluster may lose quorum. Replace the certificate now, as described in the runbook. No restart is needed."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockcertificateexpiry
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockcertificateexpiry
 
-  - name: sizes at 80 % of their limits
+  - name: usage is near the limits
     interval: 15s
     input_series:
       - {series: 'sidelock_leases{job="sidelock", instance="a"}', values: '800001x60'}
-      - {series: 'sidelock_leases{job="sidelock", instance="agent"}', values: '0x60'}
+      - {series: 'sidelock_leases{job="sidelock", instance="proxy"}', values: '0x60'}
       - {series: 'sidelock_leases_limit{job="sidelock", instance="a"}', values: '1000000x60'}
       - {series: 'sidelock_state_bytes{job="sidelock", instance="a"}', values: '900x60'}
-      - {series: 'sidelock_state_bytes_limit{job="sidelock", instance="a"}', values: '1000x60'}
+      - {series: 'sidelock_state_limit_bytes{job="sidelock", instance="a"}', values: '1000x60'}
       - {series: 'sidelock_value_bytes{job="sidelock", instance="a"}', values: '850x60'}
-      - {series: 'sidelock_value_bytes_limit{job="sidelock", instance="a"}', values: '1000x60'}
+      - {series: 'sidelock_value_limit_bytes{job="sidelock", instance="a"}', values: '1000x60'}
       - {series: 'sidelock_streams{job="sidelock", instance="a"}', values: '950x60'}
       - {series: 'sidelock_streams_limit{job="sidelock", instance="a"}', values: '1000x60'}
-      - {series: 'sidelock_streams{job="sidelock", instance="agent"}', values: '750x60'}
-      - {series: 'sidelock_streams_limit{job="sidelock", instance="agent"}', values: '1000x60'}
-      - {series: 'sidelock_data_free_bytes{job="sidelock", instance="a"}', values: '11x60'}
-      - {series: 'sidelock_data_size_bytes{job="sidelock", instance="a"}', values: '100x60'}
-      - {series: 'sidelock_leases{job="sidelock-well", instance="a"}', values: '800000x60'}
-      - {series: 'sidelock_leases_limit{job="sidelock-well", instance="a"}', values: '1000000x60'}
-      - {series: 'sidelock_data_free_bytes{job="sidelock-well", instance="a"}', values: '13x60'}
-      - {series: 'sidelock_data_size_bytes{job="sidelock-well", instance="a"}', values: '100x60'}
+      - {series: 'sidelock_streams{job="sidelock", instance="proxy"}', values: '750x60'}
+      - {series: 'sidelock_streams_limit{job="sidelock", instance="proxy"}', values: '1000x60'}
+      - {series: 'sidelock_filesystem_free_bytes{job="sidelock", instance="a"}', values: '11x60'}
+      - {series: 'sidelock_filesystem_size_bytes{job="sidelock", instance="a"}', values: '100x60'}
+      - {series: 'sidelock_leases{job="sidelock-healthy", instance="a"}', values: '800000x60'}
+      - {series: 'sidelock_leases_limit{job="sidelock-healthy", instance="a"}', values: '1000000x60'}
+      - {series: 'sidelock_filesystem_free_bytes{job="sidelock-healthy", instance="a"}', values: '13x60'}
+      - {series: 'sidelock_filesystem_size_bytes{job="sidelock-healthy", instance="a"}', values: '100x60'}
     alert_rule_test:
-      - {alertname: SidelockLimits, eval_time: 4m, exp_alerts: []}
-      - alertname: SidelockLimits
+      - {alertname: SidelockNearLimit, eval_time: 4m, exp_alerts: []}
+      - alertname: SidelockNearLimit
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, limit: leases, job: sidelock}
             exp_annotations:
               summary: "sidelock: leases are at 80% of the limit"
               description: "At the limit, new locks are rejected. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
           - exp_labels: {severity: warning, limit: bytes, job: sidelock}
             exp_annotations:
               summary: "sidelock: the size of names and metadata is at 90% of the limit"
               description: "At the limit, new locks are rejected. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
           - exp_labels: {severity: warning, limit: values, job: sidelock}
             exp_annotations:
               summary: "sidelock: lock values are at 85% of the limit"
               description: "At the limit, new values are rejected. Locks are still granted. Delete unused values, or raise the limit."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
           - exp_labels: {severity: warning, limit: streams, job: sidelock, instance: a}
             exp_annotations:
               summary: "sidelock: streams of a are at 95% of the limit"
               description: "At the limit, new streams are rejected, and `sidelock run` cannot acquire locks through this sidecar. Spread the clients over more sidecars."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
           - exp_labels: {severity: warning, limit: disk, job: sidelock, instance: a}
             exp_annotations:
               summary: "sidelock: the disk of a is 89% full"
               description: "Free up disk space. The sidecar exits if the disk fills up."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelocklimits
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
 
-  - name: requests that are refused for a limit
+  - name: requests are rejected
     interval: 15s
     input_series:
       - {series: 'sidelock_requests_total{job="sidelock", instance="a", op="lock_acquire", code="too_many_waiters"}', values: '1x20 1+1x40'}
@@ -320,56 +320,56 @@ tests:
       - {series: 'sidelock_requests_total{job="sidelock-full", instance="a", op="lock_acquire", code="too_many_leases"}', values: '0x20 1+1x40'}
       - {series: 'sidelock_requests_total{job="sidelock", instance="a", op="events", code="overloaded"}', values: '0x20 1x40'} # a single rejection
     alert_rule_test:
-      - {alertname: SidelockRefusing, eval_time: 5m, exp_alerts: []}
-      - {alertname: SidelockRefusing, eval_time: 8m, exp_alerts: []}
-      - alertname: SidelockRefusing
+      - {alertname: SidelockRequestsRejected, eval_time: 5m, exp_alerts: []}
+      - {alertname: SidelockRequestsRejected, eval_time: 8m, exp_alerts: []}
+      - alertname: SidelockRequestsRejected
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock, op: lock_acquire, code: too_many_waiters}
             exp_annotations:
               summary: "sidelock: lock_acquire requests are rejected with too_many_waiters"
               description: "Clients will fail if this persists. See the runbook for the meaning of the error code and how to fix it."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockrefusing
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockrequestsrejected
           - exp_labels: {severity: warning, job: sidelock, op: lock_renew, code: unauthenticated}
             exp_annotations:
               summary: "sidelock: lock_renew requests are rejected with unauthenticated"
               description: "Clients will fail if this persists. See the runbook for the meaning of the error code and how to fix it."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockrefusing
-      - {alertname: SidelockFull, eval_time: 5m, exp_alerts: []}
-      - alertname: SidelockFull
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockrequestsrejected
+      - {alertname: SidelockLeaseLimitReached, eval_time: 5m, exp_alerts: []}
+      - alertname: SidelockLeaseLimitReached
         eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, job: sidelock-full}
             exp_annotations:
               summary: "sidelock-full: new locks are rejected because a cluster limit has been reached"
               description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockfull
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaselimitreached
 
-  - name: a queue that grows
+  - name: a queue keeps growing
     interval: 1m
     input_series:
       - {series: 'sidelock_waiters{job="sidelock", instance="a"}', values: '5x20 5+12x80'}
-      - {series: 'sidelock_waiters{job="sidelock", instance="agent"}', values: '0x100'}
-      - {series: 'sidelock_waiters{job="sidelock-well", instance="a"}', values: '5x20 5+40x20 800x60'} # 800 replicas start as standbys
+      - {series: 'sidelock_waiters{job="sidelock", instance="proxy"}', values: '0x100'}
+      - {series: 'sidelock_waiters{job="sidelock-healthy", instance="a"}', values: '5x20 5+40x20 800x60'} # 800 replicas start as standbys
     alert_rule_test:
-      - {alertname: SidelockQueueGrows, eval_time: 45m, exp_alerts: []}
-      - alertname: SidelockQueueGrows
+      - {alertname: SidelockQueueGrowing, eval_time: 45m, exp_alerts: []}
+      - alertname: SidelockQueueGrowing
         eval_time: 60m
         exp_alerts:
           - exp_labels: {severity: warning, job: sidelock}
             exp_annotations:
               summary: "sidelock: the number of queued clients grew by 120 in 10 minutes"
               description: "A lock is being requested faster than it is released. `sidelock locks` shows which one, and `sidelock show NAME` shows why its holders take so long."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockqueuegrows
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockqueuegrowing
 
-  - name: an upgrade that is not finished
+  - name: an upgrade is incomplete
     interval: 1m
     input_series:
       - {series: 'sidelock_build_info{job="sidelock", instance="a", version="v1.1.0"}', values: '1x120'}
       - {series: 'sidelock_build_info{job="sidelock", instance="b", version="v1.0.0"}', values: '1x120'}
-      - {series: 'sidelock_build_info{job="sidelock-well", instance="a", version="v1.1.0"}', values: '1x120'}
-      - {series: 'sidelock_build_info{job="sidelock-well", instance="b", version="v1.0.0"}', values: '1x10 _x110'}
-      - {series: 'sidelock_build_info{job="sidelock-well", instance="b", version="v1.1.0"}', values: '_x10 1x110'}
+      - {series: 'sidelock_build_info{job="sidelock-healthy", instance="a", version="v1.1.0"}', values: '1x120'}
+      - {series: 'sidelock_build_info{job="sidelock-healthy", instance="b", version="v1.0.0"}', values: '1x10 _x110'}
+      - {series: 'sidelock_build_info{job="sidelock-healthy", instance="b", version="v1.1.0"}', values: '_x10 1x110'}
     alert_rule_test:
       - {alertname: SidelockVersionSkew, eval_time: 30m, exp_alerts: []}
       - alertname: SidelockVersionSkew
@@ -379,4 +379,4 @@ tests:
             exp_annotations:
               summary: "sidelock: sidecars are running different versions"
               description: "Locks are still available. `sidelock members` shows the versions. Finish the upgrade."
-              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/on-call.md#sidelockversionskew
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockversionskew

@@ -1,5 +1,5 @@
-# /etc/sidelock/sidelock.yaml, the same on every machine. It contains no secret.
-# All settings: docs/configuration.md.
+# Install this file as /etc/sidelock/sidelock.yaml. It is identical on every machine and contains no secrets.
+# See docs/reference/configuration.md for all settings.
 
 # Only root may read the secret. The service gets a copy.
 peer-secret-file: /etc/sidelock/peer.secret
@@ -11,8 +11,8 @@ peer-addr: ":5626"
 # Give each cluster, such as a test environment, a different name.
 cluster-name: production
 
-# All machines, including this one. Do not change cluster-size when you add machines later.
-cluster-size: 3
+# List all machines, including this one. Do not change bootstrap-expect when you add machines later.
+bootstrap-expect: 3
 join:
   - 10.0.0.1:5626
   - 10.0.0.2:5626
@@ -20,6 +20,7 @@ join:
 
 # Uncomment this line after the cluster has bootstrapped. Otherwise, if all disks are lost, a new cluster bootstraps
 # immediately and grants locks that are still in use.
+# cluster-state: existing
 
-# For Prometheus on another machine.
+# Serve metrics and probes on all interfaces, so that Prometheus can scrape them from another machine.
 ops-addr: ":5627"

@@ -126,7 +126,7 @@ func (c *RequestContext) releaseKey(r *keyRequest) (*Response, error) {
 	if w := session.valueToWrite(r, c.Body); w != nil && !w.Ephemeral {
 		store := c.storeCommand(r.lock, w)
 		store.Token = token
-		if out, err = c.Do(c.Request.Context(), store); out.Code == lease.ValuesFull {
+		if out, err = c.Do(c.Request.Context(), store); out.Code == lease.ValueQuotaExceeded {
 			quotaErr, err = err, nil
 		}
 	}
@@ -173,11 +173,11 @@ func (c *RequestContext) writeKey(lock string, w *lease.Write, cas *uint64) (lea
 				return lease.Result{}, err
 			}
 			if !s.matchesCAS(cas) {
-				return lease.Result{Code: lease.ValueChanged, Index: s.logIndex}, nil
+				return lease.Result{Code: lease.VersionMismatch, Index: s.logIndex}, nil
 			}
 			store.IfIndex = &s.logIndex
 		}
-		if out, err := c.Do(c.Request.Context(), store); out.Code != lease.ValueChanged {
+		if out, err := c.Do(c.Request.Context(), store); out.Code != lease.VersionMismatch {
 			return out.Result, err
 		}
 		// The lock changed after the read, possibly in a manner that Consul clients cannot see, so try again.
@@ -205,7 +205,7 @@ func (c *RequestContext) deleteKey(r *keyRequest) (*Response, error) {
 		switch out, err := c.Do(c.Request.Context(), remove); {
 		case err == nil:
 			return &Response{Index: Index(out.Index), Body: true}, nil
-		case out.Code != lease.ValueChanged && out.Code != lease.StaleToken:
+		case out.Code != lease.VersionMismatch && out.Code != lease.StaleToken:
 			return nil, err
 		}
 		// The key changed after the read, so try again.

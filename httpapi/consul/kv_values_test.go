@@ -317,7 +317,7 @@ func TestReleaseKey_ValueQuotaExceeded_StillReleases(t *testing.T) {
 		if got := g.doKV("PUT", "job?acquire=a", ""); got != "true" {
 			t.Fatalf("the first acquire: %s", got)
 		}
-		if got := g.doKV("PUT", "job?release=a", strings.Repeat("x", 3000)); !strings.Contains(got, string(lease.ValuesFull)) {
+		if got := g.doKV("PUT", "job?release=a", strings.Repeat("x", 3000)); !strings.Contains(got, string(lease.ValueQuotaExceeded)) {
 			t.Errorf("release: %s", got)
 		}
 		if got := g.doKV("PUT", "job?acquire=b", ""); got != "true" {

@@ -63,7 +63,7 @@ func RenewSession(c *RequestContext) (*Response, error) {
 	return &Response{Index: Index(out.Index), Body: []Session{found.Session}}, nil
 }
 
-var errNoSession = newError(api.NotFound, "session has expired, was destroyed, or never existed")
+var errNoSession = newError(api.CodeNotFound, "session has expired, was destroyed, or never existed")
 
 // GetSession returns a session. With an index parameter, it blocks until the session is invalidated.
 func GetSession(c *RequestContext) (*Response, error) {
@@ -150,7 +150,7 @@ func (s *sessionState) tokenFor(name string) lease.Token {
 func (c *RequestContext) authorizeSession(session string) (sessionState, error) {
 	found, err := c.findSession(c.Request.Context(), session)
 	if err == nil && !found.creator.allows(c.APIKey) {
-		err = newError(api.Forbidden,
+		err = newError(api.CodeForbidden,
 			"session was created by another API key; create a new one with the key "+c.APIKey.Name)
 	}
 	return found, err

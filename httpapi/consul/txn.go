@@ -54,7 +54,7 @@ func Transaction(c *RequestContext) (*Response, error) {
 		return nil, errInvalidKey
 	}
 	if !c.APIKey.AllowsName(lock) { // package httpapi checks only keys in the path
-		return nil, newError(api.Forbidden, fmt.Sprintf("the prefixes of API key %s do not cover %s", c.APIKey.Name, lock))
+		return nil, newError(api.CodeForbidden, fmt.Sprintf("the prefixes of API key %s do not cover %s", c.APIKey.Name, lock))
 	}
 	if f := lease.ValidateLockValue(string(op.Value)); f != nil {
 		return nil, newError(f.Code, f.Detail)

@@ -1,4 +1,4 @@
-// Package keys implements API keys: the access file that lists them, and the permissions of each key. It is not
+// Package keys implements API keys: the auth file that lists them, and the permissions of each key. It is not
 // intended for use by other modules, and any release may change it.
 //
 //	keys:

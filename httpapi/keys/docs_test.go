@@ -9,16 +9,16 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
-// The example in docs/api.md must load once the reader's key is filled in, and must behave as its comments describe.
+// The example in the HTTP API guide must load once the reader's key is filled in, and behave as its comments describe.
 func TestDocs_ExampleAccessFile_IsValid(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "api.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "http-api.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, after, found := strings.Cut(string(page), "<!-- access file -->\n```yaml\n")
+	_, after, found := strings.Cut(string(page), "<!-- auth file -->\n```yaml\n")
 	file, _, closed := strings.Cut(after, "```\n")
 	if !found || !closed {
-		t.Fatal("the page has no access file")
+		t.Fatal("the page has no auth file")
 	}
 	_, line, _ := strings.Cut(file, "key: ")
 	example := strings.Fields(line)[0]

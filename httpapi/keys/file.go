@@ -19,7 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// fileEntry is one key in the access file. The limits are yaml.Nodes so that a field without a value can be
+// fileEntry is one key in the auth file. The limits are yaml.Nodes so that a field without a value can be
 // distinguished from an omitted one.
 type fileEntry struct {
 	Name      string
@@ -31,7 +31,7 @@ type fileEntry struct {
 	Expires   yaml.Node
 }
 
-// parseFile strictly parses an access file and reports the first error of each key.
+// parseFile strictly parses an auth file and reports the first error of each key.
 func parseFile(file []byte) ([]*Key, error) {
 	if len(file) > MaxFileBytes {
 		return nil, fmt.Errorf("the file is larger than %d bytes", MaxFileBytes)

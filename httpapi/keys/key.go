@@ -44,7 +44,7 @@ const wildcard = "*"
 // delimiters are the characters that may follow a prefix in a name.
 const delimiters = ".:"
 
-// Key is one API key, as defined in the access file. It is immutable except for its quota, and safe for concurrent
+// Key is one API key, as defined in the auth file. It is immutable except for its quota, and safe for concurrent
 // use.
 type Key struct {
 	Name    string    // for logs; not secret

@@ -83,7 +83,7 @@ func (r *Keyring) ExpiryWarning(now time.Time) string {
 		return ""
 	}
 	return "API keys expire: " + strings.Join(soon, ", ") +
-		"; issue new keys to their clients, or change `expires` in the access file"
+		"; issue new keys to their clients, or change `expires` in the auth file"
 }
 
 // Len returns the number of keys. A nil Keyring has no keys.

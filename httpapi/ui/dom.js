@@ -1,6 +1,6 @@
 // DOM helpers. API data is untrusted, so it is only ever inserted as text; nothing here can turn it into markup.
 
-import { duration, parts } from './words.js';
+import { formatDuration, splitAtSeparators } from './format.js';
 
 export const byID = (id) => document.getElementById(id);
 
@@ -19,89 +19,97 @@ export function el(tag, attributes = {}, ...children) {
 }
 
 /** Sets the text only if it changed, which preserves the selection and avoids repeated screen reader announcements. */
-export function text(node, value) {
+export function setText(node, value) {
   if (node.textContent !== value) node.textContent = value;
 }
 
 /** Splits a name into child nodes so that it wraps after separators rather than inside words. */
-export const breakable = (name) => parts(name).flatMap((part, i) => (i ? [el('wbr'), part] : [part]));
+export const withBreakPoints = (name) => splitAtSeparators(name).flatMap((part, i) => (i ? [el('wbr'), part] : [part]));
 
 /** Sets a name only if it changed. */
 export function setName(node, name) {
-  if (node.textContent !== name) node.replaceChildren(...breakable(name));
+  if (node.textContent !== name) node.replaceChildren(...withBreakPoints(name));
 }
 
 /** Returns an element that shows the owner of a grant or of a waiting request. */
-export const ownerOf = (item) => el('span', { class: 'owner' }, ...breakable(item.owner));
+export const ownerElement = (item) => el('span', { class: 'owner' }, ...withBreakPoints(item.owner));
 
-export const show = (node, yes) => { node.hidden = !yes; };
+export const setVisible = (node, visible) => { node.hidden = !visible; };
 
 /**
  * Keeps a parent's children in sync with a list. An element is reused while its key is in the list, which preserves
  * focus and selection.
  * @param {(item: any) => string} key
- * @param {(item: any) => [Node, (item: any) => void]} make returns the element and its update function
+ * @param {(item: any) => [Node, (item: any) => void]} create returns the element and its update function
  */
-export function keyed(parent, key, make) {
-  const all = new Map();
+export function keyedList(parent, key, create) {
+  const entries = new Map();
   return (items) => {
     const keys = new Set(items.map(key));
-    for (const [k, [node]] of all) {
+    for (const [k, [node]] of entries) {
       if (!keys.has(k)) {
         node.remove();
-        all.delete(k);
+        entries.delete(k);
       }
     }
-    let at = parent.firstElementChild;
+    let cursor = parent.firstElementChild;
     for (const item of items) {
       const k = key(item);
-      if (!all.has(k)) all.set(k, make(item));
-      const [node, update] = all.get(k);
+      if (!entries.has(k)) entries.set(k, create(item));
+      const [node, update] = entries.get(k);
       update(item);
-      if (node === at) at = at.nextElementSibling;
-      else parent.insertBefore(node, at);
+      if (node === cursor) cursor = cursor.nextElementSibling;
+      else parent.insertBefore(node, cursor);
     }
   };
 }
 
 // Live timers: elements whose duration advances from the last reported value using the browser's clock.
-const clocks = new Map();
+const timers = new Map();
 
 /** Which timers are frozen: none, those in cluster time (which stops without a Raft leader), or all. */
-export const standing = { none: 0, cluster: 1, all: 2 };
-let stand = standing.none;
+export const FreezeLevel = { none: 0, cluster: 1, all: 2 };
+let freezeLevel = FreezeLevel.none;
 
-/** Makes an element show elapsed time, in cluster time or, if `own` is set, in the sidecar's local time. */
-export function countUp(node, ms, own = false) {
-  set(node, { ms, way: 1, runs: own ? standing.cluster : standing.none, words: duration });
+/** Makes an element show elapsed time, in cluster time or, if `localTime` is set, in the sidecar's local time. */
+export function countUp(node, ms, localTime = false) {
+  const runsThrough = localTime ? FreezeLevel.cluster : FreezeLevel.none;
+  startTimer(node, { ms, direction: 1, runsThrough, format: formatDuration });
 }
 
 /**
- * Makes an element count down and then show `over`. If `own` is set, it keeps running while cluster time is stopped.
+ * Makes an element count down and then show `doneLabel`. If `localTime` is set, it keeps running while cluster time is
+ * stopped.
  */
-export function countDown(node, ms, over = 'due', own = false) {
-  set(node, { ms, way: -1, runs: own ? standing.cluster : standing.none, words: (left) => (left > 0 ? duration(left) : over) });
+export function countDown(node, ms, doneLabel = 'due', localTime = false) {
+  const runsThrough = localTime ? FreezeLevel.cluster : FreezeLevel.none;
+  const format = (remaining) => (remaining > 0 ? formatDuration(remaining) : doneLabel);
+  startTimer(node, { ms, direction: -1, runsThrough, format });
 }
 
-export function still(node, words) {
-  clocks.delete(node);
-  text(node, words);
+/** Stops the timer of an element, if any, and sets its text. */
+export function setStaticText(node, value) {
+  timers.delete(node);
+  setText(node, value);
 }
 
-function set(node, clock) {
-  clock.at = performance.now();
-  clocks.set(node, clock);
-  tell(node, clock, clock.at);
+function startTimer(node, timer) {
+  timer.at = performance.now();
+  timers.set(node, timer);
+  renderTimer(node, timer, timer.at);
 }
 
-const tell = (node, c, now) => text(node, c.words(stand > c.runs ? c.ms : c.ms + c.way * (now - c.at)));
+function renderTimer(node, timer, now) {
+  const elapsed = freezeLevel > timer.runsThrough ? 0 : now - timer.at;
+  setText(node, timer.format(timer.ms + timer.direction * elapsed));
+}
 
 /** Updates all timers and drops those that were removed from the page. */
-export function tick(which) {
-  stand = which;
+export function updateTimers(level) {
+  freezeLevel = level;
   const now = performance.now();
-  for (const [node, clock] of clocks) {
-    if (node.isConnected) tell(node, clock, now);
-    else clocks.delete(node);
+  for (const [node, timer] of timers) {
+    if (node.isConnected) renderTimer(node, timer, now);
+    else timers.delete(node);
   }
 }

@@ -1,110 +1,134 @@
 // The tables: one row for each lock, election, hold and member.
 
-import { breakable, countDown, countUp, el, keyed, ownerOf, setName, still, text } from './dom.js';
-import { capital, doubt, duration, fine } from './words.js';
+import {
+  countDown, countUp, el, keyedList, ownerElement, setName, setStaticText, setText, withBreakPoints,
+} from './dom.js';
+import { capitalize, describeRenewError, formatPreciseDuration } from './format.js';
 
 /** Returns a link that opens a resource's detail panel. app.js handles the click. */
-export const link = (kind, name) => el('a', { href: `?${new URLSearchParams({ [kind]: name })}`, 'data-open': kind, 'data-name': name }, ...breakable(name));
-
-const cell = (label, attributes = {}, ...children) => el('td', { 'data-label': label, ...attributes }, ...children);
-const number = (label) => cell(label, { class: 'number' });
-
-/**
- * Shows the remaining TTL as a number and a bar. Renewal is due after a third of the TTL, so at half, one was
- * missed.
- */
-export function timeLeft() {
-  const words = el('span');
-  const bar = el('progress', { max: 1, 'aria-hidden': 'true' });
-  const update = (holder) => {
-    bar.hidden = !holder || Boolean(holder.ended);
-    if (!holder) return still(words, '');
-    if (holder.ended) return countDown(words, holder.expires_in_ms);
-    const whole = holder.expires_in_ms + holder.last_renewed_ago_ms;
-    bar.value = whole ? holder.expires_in_ms / whole : 0;
-    bar.classList.toggle('low', bar.value < 0.5);
-    return countDown(words, holder.expires_in_ms);
-  };
-  return { nodes: [words, bar], update };
+export function resourceLink(kind, name) {
+  const href = `?${new URLSearchParams({ [kind]: name })}`;
+  return el('a', { href, 'data-open': kind, 'data-name': name }, ...withBreakPoints(name));
 }
 
-/** Returns a one-word note about an unusual holder, or ''. */
-export const remark = (holder) => holder?.ended ?? '';
+const cell = (label, attributes = {}, ...children) => el('td', { 'data-label': label, ...attributes }, ...children);
+const numberCell = (label) => cell(label, { class: 'number' });
+
+/**
+ * Shows the remaining TTL as a number and a bar. A renewal is due after a third of the TTL, so the bar changes color at
+ * half, when a renewal has been missed.
+ */
+export function createTTLIndicator() {
+  const label = el('span');
+  const bar = el('progress', { max: 1, 'aria-hidden': 'true' });
+  const update = (holder) => {
+    bar.hidden = !holder || Boolean(holder.end_reason);
+    if (!holder) return setStaticText(label, '');
+    if (holder.end_reason) return countDown(label, holder.expires_in_ms);
+    const ttl = holder.expires_in_ms + holder.last_renewed_ago_ms;
+    bar.value = ttl ? holder.expires_in_ms / ttl : 0;
+    bar.classList.toggle('low', bar.value < 0.5);
+    return countDown(label, holder.expires_in_ms);
+  };
+  return { nodes: [label, bar], update };
+}
+
+/** Returns the end reason of a revoked grant that still blocks other requests, or '' for a valid grant. */
+export const holderTag = (holder) => holder?.end_reason ?? '';
 
 /** Renders lock or election rows, which differ in where the holder and the extra details come from. */
-function names(body, missing, kind, labels, holderOf, more, waiting) {
-  return keyed(body, (n) => n.name, (first) => {
+function createResourceTable(body, nodeProblem, kind, labels, holderOf, describe, queueLength) {
+  return keyedList(body, (resource) => resource.name, (initial) => {
     const owner = el('span', { class: 'owner' });
-    const also = el('span', { class: 'also' });
+    const note = el('span', { class: 'secondary' });
     const tag = el('span', { class: 'tag' });
-    const token = number('Token');
-    const held = number(labels.held);
-    const left = timeLeft();
-    const queue = number(labels.queue);
-    const row = el('tr', {}, el('th', { scope: 'row' }, link(kind, first.name)), cell(labels.holder, { class: 'who' }, owner, ' ', also, ' ', tag),
-      token, held, cell('Time left', { class: 'number left' }, ...left.nodes), queue);
-    return [row, (n) => {
-      const holder = holderOf(n);
+    const token = numberCell('Token');
+    const held = numberCell(labels.held);
+    const ttl = createTTLIndicator();
+    const queue = numberCell(labels.queue);
+    const row = el('tr', {}, el('th', { scope: 'row' }, resourceLink(kind, initial.name)),
+      cell(labels.holder, { class: 'owner-cell' }, owner, ' ', note, ' ', tag),
+      token, held, cell('Time left', { class: 'number time-left' }, ...ttl.nodes), queue);
+    return [row, (resource) => {
+      const holder = holderOf(resource);
       row.classList.toggle('free', !holder);
-      setName(owner, holder ? holder.owner : labels.nobody);
-      setName(also, holder ? more(n, holder) : '');
-      text(tag, remark(holder) || (holder && missing(holder.via_node) ? `${holder.via_node} ${missing(holder.via_node)}` : ''));
-      text(token, holder ? String(holder.token) : '');
+      setName(owner, holder ? holder.owner : labels.vacant);
+      setName(note, holder ? describe(resource, holder) : '');
+      setText(tag, holderTag(holder)
+        || (holder && nodeProblem(holder.via_node) ? `${holder.via_node} ${nodeProblem(holder.via_node)}` : ''));
+      setText(token, holder ? String(holder.token) : '');
       if (holder) countUp(held, holder.held_ms, true);
-      else still(held, '');
-      left.update(holder);
-      text(queue, waiting(n) ? String(waiting(n)) : '');
-      queue.classList.toggle('some', waiting(n) > 0);
+      else setStaticText(held, '');
+      ttl.update(holder);
+      setText(queue, queueLength(resource) ? String(queueLength(resource)) : '');
+      queue.classList.toggle('contended', queueLength(resource) > 0);
     }];
   });
 }
 
-export const lockTable = (body, missing) => names(body, missing, 'lock', { holder: 'Holder', held: 'Held for', queue: 'Waiting', nobody: 'free' },
-  (l) => l.holders[0],
-  (l) => [l.holder_count > 1 ? `and ${l.holder_count - 1} more` : '', l.limit === null ? 'shared' : l.limit > 1 ? `limit ${l.limit}` : ''].filter(Boolean).join(', '),
-  (l) => l.queue_length);
+const describeLock = (lock) => [
+  lock.holder_count > 1 ? `and ${lock.holder_count - 1} more` : '',
+  lock.limit === null ? 'shared' : lock.limit > 1 ? `limit ${lock.limit}` : '',
+].filter(Boolean).join(', ');
 
-export const electionTable = (body, missing) => names(body, missing, 'election', { holder: 'Leader', held: 'Leading for', queue: 'Standing by', nobody: 'no leader' },
+export const createLockTable = (body, nodeProblem) => createResourceTable(body, nodeProblem, 'lock',
+  { holder: 'Holder', held: 'Held for', queue: 'Waiting', vacant: 'free' },
+  (l) => l.holders[0], describeLock, (l) => l.queue_length);
+
+export const createElectionTable = (body, nodeProblem) => createResourceTable(body, nodeProblem, 'election',
+  { holder: 'Leader', held: 'Leading for', queue: 'Standing by', vacant: 'no leader' },
   (e) => e.leader, (_, leader) => leader.value, (e) => e.candidate_count);
 
-/** Renders this sidecar's holds. A resource can have several, so the key identifies the individual claim. */
-export const keptTable = (body) => keyed(body, (h) => [h.kind, h.name, h.owner, h.state, h.token, h.nth].join('\n'), (first) => {
+// A resource can have several holds, so the key identifies the individual claim.
+const clientKey = (h) => [h.kind, h.name, h.owner, h.state, h.token, h.ordinal].join('\n');
+const lossKey = (loss) => [loss.kind, loss.name, loss.token, loss.ordinal].join('\n');
+
+/** Renders this sidecar's holds. */
+export const createClientTable = (body) => keyedList(body, clientKey, (initial) => {
   const state = cell('State');
-  const safe = number('Valid for');
-  const row = el('tr', {}, el('th', { scope: 'row' }, link(first.kind, first.name), ' ', el('span', { class: 'also' }, first.kind === 'election' ? 'election' : '')),
-    cell('Owner', { class: 'who' }, ownerOf(first)),
-    cell('Token', { class: 'number' }, first.token === null ? '' : String(first.token)), state, safe);
+  const validFor = numberCell('Valid for');
+  const kind = el('span', { class: 'secondary' }, initial.kind === 'election' ? 'election' : '');
+  const row = el('tr', {}, el('th', { scope: 'row' }, resourceLink(initial.kind, initial.name), ' ', kind),
+    cell('Owner', { class: 'owner-cell' }, ownerElement(initial)),
+    cell('Token', { class: 'number' }, initial.token === null ? '' : String(initial.token)), state, validFor);
   return [row, (h) => {
     row.classList.toggle('jeopardy', h.jeopardy);
-    text(state, h.jeopardy ? `in jeopardy: ${doubt(h.reason)}` : h.position ? `queued at position ${h.position}` : h.state);
-    if (h.valid_for_ms === null) still(safe, '');
-    else countDown(safe, h.valid_for_ms, 'over', true);
+    setText(state, h.jeopardy ? `in jeopardy: ${describeRenewError(h.reason)}`
+      : h.position ? `queued at position ${h.position}` : h.state);
+    if (h.valid_for_ms === null) setStaticText(validFor, '');
+    else countDown(validFor, h.valid_for_ms, 'expired', true);
   }];
 });
 
 /** Renders the holds lost on this sidecar, most recent first. */
-export const lostList = (list) => keyed(list, (l) => [l.kind, l.name, l.token, l.nth].join('\n'), (l) => {
+export const createLossList = (list) => keyedList(list, lossKey, (loss) => {
   const ago = el('span');
-  const line = el('li', { class: l.reason }, el('span', { class: 'event' }, l.reason), ' ', link(l.kind, l.name), ' ', ownerOf(l),
-    l.why ? el('span', { class: 'why' }, `“${l.why}”`) : null,
-    el('span', { class: 'also more' }, ago, [' ago', `token ${l.token}`, l.not_renewed && `could not be renewed: ${doubt(l.not_renewed)}`].filter(Boolean).join(' · ')));
-  return [line, (now) => countUp(ago, now.lost_ago_ms, true)];
+  const item = el('li', { class: loss.reason }, el('span', { class: 'event' }, loss.reason), ' ',
+    resourceLink(loss.kind, loss.name), ' ', ownerElement(loss),
+    loss.message ? el('span', { class: 'message' }, `“${loss.message}”`) : null,
+    el('span', { class: 'secondary details' }, ago, [
+      ' ago',
+      `token ${loss.token}`,
+      loss.renew_error && `could not be renewed: ${describeRenewError(loss.renew_error)}`,
+    ].filter(Boolean).join(' · ')));
+  return [item, (current) => countUp(ago, current.lost_ago_ms, true)];
 });
 
-export const memberTable = (body) => keyed(body, (m) => m.id, (first) => {
+export const createMemberTable = (body) => keyedList(body, (m) => m.id, (initial) => {
   const name = el('span');
-  const here = el('span', { class: 'also' });
-  const [role, health, contact] = [cell('Role'), cell('Health'), number('Last contact')];
-  const [version, where] = [cell('Version'), cell('Address', { class: 'address' })];
-  const row = el('tr', {}, el('th', { scope: 'row' }, name, ' ', here), role, health, contact, version, where);
+  const selfLabel = el('span', { class: 'secondary' });
+  const [role, health, contact] = [cell('Role'), cell('Health'), numberCell('Last contact')];
+  const [version, address] = [cell('Version'), cell('Address', { class: 'address' })];
+  const row = el('tr', {}, el('th', { scope: 'row' }, name, ' ', selfLabel), role, health, contact, version, address);
   return [row, (m) => {
-    row.classList.toggle('away', m.health !== 'healthy');
-    setName(name, m.name || first.id);
-    text(here, m.here ? 'this sidecar' : '');
-    text(role, m.leads ? `${capital(m.role)}, Raft leader` : capital(m.role));
-    text(health, m.health);
-    text(contact, m.here ? '' : m.last_contact_ms === null ? 'unknown' : `${m.last_contact_ms < 10000 ? fine(m.last_contact_ms) : duration(m.last_contact_ms)} ago`);
-    text(version, m.version ?? '');
-    setName(where, [m.address, m.zone && `zone ${m.zone}`].filter(Boolean).join(', '));
+    row.classList.toggle('unhealthy', m.health !== 'healthy');
+    setName(name, m.name || initial.id);
+    setText(selfLabel, m.isSelf ? 'this sidecar' : '');
+    setText(role, m.isLeader ? `${capitalize(m.role)}, Raft leader` : capitalize(m.role));
+    setText(health, m.health);
+    const lastContact = m.last_contact_ms === null ? 'unknown' : `${formatPreciseDuration(m.last_contact_ms)} ago`;
+    setText(contact, m.isSelf ? '' : lastContact);
+    setText(version, m.version ?? '');
+    setName(address, [m.address, m.zone && `zone ${m.zone}`].filter(Boolean).join(', '));
   }];
 });

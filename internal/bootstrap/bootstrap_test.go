@@ -49,7 +49,7 @@ func TestBootstrap_ThreeNodesStartTogether_CompletesQuickly(t *testing.T) {
 			t.Errorf("took %v", took)
 		}
 		r, _ := w.nodes[1].bootstrapped()
-		want := map[string]Label{"n_a": {"node-n_a", addrOf(2)}, "n_b": {"node-n_b", addrOf(0)},
+		want := map[string]NodeInfo{"n_a": {"node-n_a", addrOf(2)}, "n_b": {"node-n_b", addrOf(0)},
 			"n_c": {"node-n_c", addrOf(1)}}
 		if !maps.Equal(r.Members, want) {
 			t.Errorf("members are %+v, want %+v", r.Members, want)
@@ -193,13 +193,13 @@ func TestBootstrap_NodeArrivesBetweenPromises_Completes(t *testing.T) {
 }
 
 func TestBootstrap_SettingsMismatch_WaitsAndReportsIt(t *testing.T) {
-	for _, change := range []func(*Config){func(c *Config) { c.ClusterSize = 2 }, func(c *Config) { c.Voters = 3 }} {
+	for _, change := range []func(*Config){func(c *Config) { c.Expect = 2 }, func(c *Config) { c.Voters = 3 }} {
 		runSim(t, func(t *testing.T, w *simNetwork) {
 			addThreeNodes(w)
 			change(&w.nodes[1].cfg)
 			startAll(t, w)
 			time.Sleep(time.Minute)
-			if why := w.nodes[0].waitReason(); !strings.Contains(why, "n_c") || !strings.Contains(why, "--cluster-size") {
+			if why := w.nodes[0].waitReason(); !strings.Contains(why, "n_c") || !strings.Contains(why, "--bootstrap-expect") {
 				t.Errorf("waiting: %s", why)
 			}
 			for _, n := range w.nodes {

@@ -28,7 +28,7 @@ type Store interface {
 	// SavePromise stores a promise. It is called at most once, and again only after the promise has been removed.
 	// members holds the listed nodes and their addresses, which should be passed in Config.KnownAddrs after a restart
 	// if possible.
-	SavePromise(p Promise, members map[string]Label) error
+	SavePromise(p Promise, members map[string]NodeInfo) error
 	// SaveJoined makes this node a member. It writes the initial Raft configuration if there is none, and then
 	// records that the node has joined. After a crash between the two steps, it is called again with the same list.
 	SaveJoined(Promise) error
@@ -37,14 +37,14 @@ type Store interface {
 }
 
 type Config struct {
-	ID          string   // node ID
-	Name        string   // node name, used in messages
-	Address     string   // advertised host:port
-	KnownAddrs  []string // last known member addresses; used only after a promise
-	ClusterSize int      // 1 to MaxSize
-	Voters      int      // at least 1; capped at ClusterSize
-	Level       uint32   // highest feature level that this build supports
-	JoinOnly    bool     // never promise; wait for an existing cluster
+	ID         string   // node ID
+	Name       string   // node name, used in messages
+	Address    string   // advertised host:port
+	KnownAddrs []string // last known member addresses; used only after a promise
+	Expect     int      // 1 to MaxSize
+	Voters     int      // at least 1; capped at Expect
+	Level      uint32   // highest feature level that this build supports
+	JoinOnly   bool     // never promise; wait for an existing cluster
 
 	// Find looks up the host:port addresses of other nodes. Any error means that addresses may be missing. While Run
 	// is active, a single goroutine calls Find twice per StabilityWindow. Find must have a timeout and must return
@@ -67,17 +67,17 @@ type Bootstrapper struct {
 	loggedAt time.Time // used only by Run
 
 	mu         sync.Mutex
-	status     Status           // snapshot adds Candidates, Union, Incomplete and Members
-	addrs      addressSet       // where to look for peers
-	labels     map[string]Label // latest label by node ID
-	agreed     agreement        // from the last round
-	waitReason string           // why there is no cluster yet
+	status     Status              // snapshot adds Candidates, Union, Incomplete and Members
+	addrs      addressSet          // where to look for peers
+	labels     map[string]NodeInfo // latest label by node ID
+	agreed     agreement           // from the last round
+	waitReason string              // why there is no cluster yet
 }
 
 // Result describes the cluster that Run bootstrapped or discovered.
 type Result struct {
 	ClusterID string
-	Members   map[string]Label // latest label by node ID; may be incomplete
+	Members   map[string]NodeInfo // latest label by node ID; may be incomplete
 
 	MustJoin  bool     // the cluster already exists and has yet to admit this node
 	Address   string   // address of one discovered node
@@ -89,7 +89,7 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 	cfg.StabilityWindow = cmp.Or(cfg.StabilityWindow, DefaultStabilityWindow)
 	cfg.ProbeTimeout = cmp.Or(cfg.ProbeTimeout, DefaultProbeTimeout)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	cfg.Voters = min(cfg.Voters, cfg.ClusterSize)
+	cfg.Voters = min(cfg.Voters, cfg.Expect)
 	promise, cluster, err := store.Load()
 	if err != nil {
 		return nil, fmt.Errorf("bootstrap cluster: %w", err)
@@ -104,10 +104,10 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 		cfg: cfg, store: store, prober: prober,
 		loggedAt: time.Now(), // waiting is expected in the first rounds
 		addrs:    addressSet{expiry: map[string][numSources]time.Time{}},
-		labels:   map[string]Label{cfg.ID: {Name: cfg.Name, Address: cfg.Address}},
+		labels:   map[string]NodeInfo{cfg.ID: {Name: cfg.Name, Address: cfg.Address}},
 		status: Status{
 			Protocol: ProtocolVersion, ID: cfg.ID, Instance: rand.Text(), Name: cfg.Name, Address: cfg.Address,
-			ClusterSize: cfg.ClusterSize, Voters: cfg.Voters, Level: cfg.Level, JoinOnly: cfg.JoinOnly, Phase: Fresh,
+			Expect: cfg.Expect, Voters: cfg.Voters, Level: cfg.Level, JoinOnly: cfg.JoinOnly, Phase: Fresh,
 		},
 	}
 	b.addrs.addUntil(cfg.Address, sourceContact, neverExpires)
@@ -179,7 +179,7 @@ func (b *Bootstrapper) snapshot() Status {
 // could lead the listed nodes to another cluster. The caller must hold b.mu.
 func (b *Bootstrapper) recordStatus(s Status, inbound bool) {
 	if _, known := b.labels[s.ID]; known || len(b.labels) < MaxMembers {
-		b.labels[s.ID] = Label{Name: s.Name, Address: s.Address}
+		b.labels[s.ID] = NodeInfo{Name: s.Name, Address: s.Address}
 	}
 	if b.status.Phase == Joining || b.status.Phase == Joined || b.status.Promise != nil && !b.status.Promise.Has(s.ID) {
 		return

@@ -14,7 +14,7 @@ import (
 type observations struct {
 	self            Status                 // current status of this node
 	probes          map[string]probeResult // by address, including this node's own
-	labels          map[string]Label       // by node ID
+	labels          map[string]NodeInfo    // by node ID
 	lookupStarted   time.Time              // start of the last completed lookup; zero if none
 	agreed          agreement              // from the previous round
 	stabilityWindow time.Duration          // how long an agreement must remain unchanged
@@ -155,7 +155,7 @@ func (o *observations) propose() action {
 	if fingerprint := o.fingerprint(); s.agreed.fingerprint != fingerprint {
 		s.agreed = agreement{fingerprint: fingerprint, since: o.now}
 	}
-	promise := lowestIDList(o.nodes, o.self.ClusterSize, o.self.Voters)
+	promise := lowestIDList(o.nodes, o.self.Expect, o.self.Voters)
 	switch {
 	case o.now.Sub(s.agreed.since) < o.stabilityWindow:
 		s.waitReason = "all candidates agree; waiting for the agreement to remain stable for " + o.stabilityWindow.String()
@@ -163,7 +163,7 @@ func (o *observations) propose() action {
 		s.waitReason = "all candidates agree; waiting for --join to be resolved again"
 	case !promise.Has(o.self.ID):
 		s.waitReason = fmt.Sprintf("%s are enough for cluster size %d; this node will join after they bootstrap",
-			strings.Join(promise.Nodes, ", "), o.self.ClusterSize)
+			strings.Join(promise.Nodes, ", "), o.self.Expect)
 	default:
 		s.promise = &promise
 	}
@@ -211,7 +211,7 @@ func boundClusterID(s Status) string {
 
 // existingCluster describes the existing cluster that first belongs to.
 func (o *observations) existingCluster(first Status) *Result {
-	g := &Result{MustJoin: true, ClusterID: first.ClusterID, Address: first.Address, Members: map[string]Label{}}
+	g := &Result{MustJoin: true, ClusterID: first.ClusterID, Address: first.Address, Members: map[string]NodeInfo{}}
 	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
 		n := o.nodes[id]
 		if n.Phase != Joined {
@@ -240,7 +240,7 @@ func (o *observations) probedAll() bool {
 // joinOnlyWaitReason explains why a node that may only join an existing cluster is still waiting.
 func (o *observations) joinOnlyWaitReason() string {
 	reason := fmt.Sprintf(
-		"waiting for an existing cluster (--cluster-state existing or --member never): "+
+		"waiting for an existing cluster (--cluster-state existing or --role proxy): "+
 			"%d other nodes found, none of which belongs to a cluster", len(o.nodes)-1)
 	problems := append(o.problems, o.foreign...)
 	if o.self.Incomplete != "" {
@@ -264,7 +264,7 @@ func (o *observations) mayFollow(p Promise) bool {
 		n, found := o.nodes[id]
 		return !found || n.Phase != Fresh && n.Promise == nil
 	}
-	return len(p.Nodes) == o.self.ClusterSize && p.Voters == o.self.Voters && p.Level <= o.self.Level &&
+	return len(p.Nodes) == o.self.Expect && p.Voters == o.self.Voters && p.Level <= o.self.Level &&
 		!slices.ContainsFunc(p.Nodes, absent)
 }
 
@@ -301,14 +301,14 @@ func (o *observations) agreementBlocker() string {
 		}
 		return "not all candidates agree: " + strings.Join(problems, "; ")
 	}
-	if eligible < o.self.ClusterSize {
+	if eligible < o.self.Expect {
 		advice := "add the remaining nodes to --join"
 		if len(o.foreign) > 0 {
 			advice = strings.Join(o.foreign, "; ") + "; set the same --cluster-name on all nodes, or correct --join"
 		}
-		reason := fmt.Sprintf("%d of %d nodes found; %s", eligible, o.self.ClusterSize, advice)
+		reason := fmt.Sprintf("%d of %d nodes found; %s", eligible, o.self.Expect, advice)
 		if others := len(o.nodes) - eligible; others > 0 {
-			reason += fmt.Sprintf("; %d more waiting for an existing cluster (--cluster-state existing or --member never)", others)
+			reason += fmt.Sprintf("; %d more waiting for an existing cluster (--cluster-state existing or --role proxy)", others)
 		}
 		return reason
 	}
@@ -322,9 +322,9 @@ func (o *observations) disagreement(n Status) string {
 		return describeBinding(n)
 	case n.Incomplete != "":
 		return n.Incomplete
-	case !n.JoinOnly && (n.ClusterSize != o.self.ClusterSize || n.Voters != o.self.Voters):
-		return fmt.Sprintf("has --cluster-size %d and %d voters, but this node has %d and %d; use the same values on all nodes",
-			n.ClusterSize, n.Voters, o.self.ClusterSize, o.self.Voters)
+	case !n.JoinOnly && (n.Expect != o.self.Expect || n.Voters != o.self.Voters):
+		return fmt.Sprintf("has --bootstrap-expect %d and %d voters, but this node has %d and %d; use the same values on all nodes",
+			n.Expect, n.Voters, o.self.Expect, o.self.Voters)
 	case n.Phase == Writing:
 		return "is writing a promise"
 	case !slices.Equal(n.Union, o.self.Union):

@@ -35,7 +35,7 @@ type recordingStore struct{ promises []Promise }
 var _ Store = (*recordingStore)(nil)
 
 func (p *recordingStore) Load() (*Promise, string, error) { return nil, "", nil }
-func (p *recordingStore) SavePromise(q Promise, _ map[string]Label) error {
+func (p *recordingStore) SavePromise(q Promise, _ map[string]NodeInfo) error {
 	p.promises = append(p.promises, q)
 	return nil
 }
@@ -43,7 +43,7 @@ func (p *recordingStore) SaveJoined(Promise) error { return nil }
 func (p *recordingStore) Unbind() error            { return nil }
 
 func freshStatus(id string, union ...string) Status {
-	return Status{Protocol: ProtocolVersion, ID: id, Instance: id, Name: id, Address: id + ":1", ClusterSize: 3, Voters: 3,
+	return Status{Protocol: ProtocolVersion, ID: id, Instance: id, Name: id, Address: id + ":1", Expect: 3, Voters: 3,
 		Phase: Fresh, Candidates: []string{id + ":1"}, Union: union}
 }
 
@@ -60,7 +60,7 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 	writing := c
 	writing.Phase = Writing
 	bigger := c
-	bigger.ClusterSize = 4
+	bigger.Expect = 4
 	older := c
 	older.Protocol = 1
 	existing, partial, joining := c, c, c
@@ -81,7 +81,7 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 		"unreachable":           {net: stubProber{"b:1": b}, why: "c:1"},
 		"other union":           {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): has a different candidate list: a:1, b:1, c:1, d:1"},
 		"writing":               {net: stubProber{"b:1": b, "c:1": writing}, why: "is writing"},
-		"other size":            {net: stubProber{"b:1": b, "c:1": bigger}, why: "--cluster-size"},
+		"other size":            {net: stubProber{"b:1": b, "c:1": bigger}, why: "--bootstrap-expect"},
 		"two of one name":       {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; set a unique --node on each"},
 		"other protocol":        {net: stubProber{"b:1": b, "c:1": older}, why: "version 1"},
 		"one waits for a group": {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the remaining nodes to --join; 1 more wait"},
@@ -99,7 +99,7 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				k := &recordingStore{}
-				f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), ClusterSize: 3, Voters: 3}, k, tc.net)
+				f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), Expect: 3, Voters: 3}, k, tc.net)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -144,7 +144,7 @@ func TestDecide_PeerWritingPromise_IsNotFresh(t *testing.T) {
 }
 
 func TestUnion_ManyPeers_IsBounded(t *testing.T) {
-	f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
+	f, err := New(Config{ID: "a", Address: "a:1", Expect: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func (refusingProber) Probe(_ context.Context, addr string, _ Status) (Status, e
 
 func TestWaitReason_UnreachableAddress_AppearsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("a:1", "b:1"), ClusterSize: 2, Voters: 2}, &recordingStore{},
+		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("a:1", "b:1"), Expect: 2, Voters: 2}, &recordingStore{},
 			refusingProber{})
 		if err != nil {
 			t.Fatal(err)
@@ -185,7 +185,7 @@ func TestPromise_ReleasesDiffer_HasLowestLevel(t *testing.T) {
 		all := []string{"a:1", "b:1", "c:1"}
 		b, c, k := freshStatus("b", all...), freshStatus("c", all...), &recordingStore{}
 		b.Level, c.Level = 4, 2
-		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), ClusterSize: 3, Voters: 3, Level: 3}, k,
+		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), Expect: 3, Voters: 3, Level: 3}, k,
 			stubProber{"b:1": b, "c:1": c})
 		if err != nil {
 			t.Fatal(err)

@@ -212,7 +212,7 @@ func TestDiscovery_LookupFails_RetainsAddresses(t *testing.T) {
 func TestDiscovery_RunReturns_StopsLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &fakeDiscovery{}
-		f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 1, Voters: 1, Find: d.find}, &recordingStore{}, stubProber{})
+		f, err := New(Config{ID: "a", Address: "a:1", Expect: 1, Voters: 1, Find: d.find}, &recordingStore{}, stubProber{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -229,7 +229,7 @@ func TestDiscovery_RunReturns_StopsLookups(t *testing.T) {
 
 // Addresses that do not fit into the union must not be dropped silently.
 func TestDiscovery_TooManyAddresses_ReportsIncomplete(t *testing.T) {
-	f, err := New(Config{ID: "a", Address: "a:1", ClusterSize: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
+	f, err := New(Config{ID: "a", Address: "a:1", Expect: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ func TestUnreachableFamilyHint_OneFamilyFails_GivesAdvice(t *testing.T) {
 }
 
 func TestAgreementBlocker_OneFamilyFails_ReportsItFirst(t *testing.T) {
-	f := &observations{self: Status{ID: "a", ClusterSize: 2}, probes: map[string]probeResult{
+	f := &observations{self: Status{ID: "a", Expect: 2}, probes: map[string]probeResult{
 		"10.0.0.1:1": {status: Status{ID: "a"}}, "[fd00::1]:1": {err: errNet},
 	}}
 	f.indexProbes()

@@ -62,7 +62,7 @@ func TestJoinOnly_NeitherCountsNorBlocksBootstrap(t *testing.T) {
 			w.add(id, 3, 3, join...)
 		}
 		for _, n := range w.nodes[:2] {
-			n.cfg.JoinOnly, n.cfg.ClusterSize = true, 1
+			n.cfg.JoinOnly, n.cfg.Expect = true, 1
 		}
 		for _, n := range w.nodes[:4] {
 			n.start(t)
@@ -284,7 +284,7 @@ func TestJoin_OtherProtocolVersion_DiscoversCluster(t *testing.T) {
 	other := withPromise(freshStatus("b", "b:1"), p.Nodes...)
 	other.Phase, other.ClusterID, other.Protocol = Joined, p.ClusterID(), ProtocolVersion+1
 	runSim(t, func(t *testing.T, _ *simNetwork) {
-		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("b:1"), ClusterSize: 3, Voters: 3}, &recordingStore{},
+		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("b:1"), Expect: 3, Voters: 3}, &recordingStore{},
 			stubProber{"b:1": other})
 		if err != nil {
 			t.Fatal(err)

@@ -50,8 +50,8 @@ func (p Promise) ClusterID() string {
 }
 
 // labels returns the labels of the nodes on the list.
-func (p Promise) labels(known map[string]Label) map[string]Label {
-	listed := map[string]Label{}
+func (p Promise) labels(known map[string]NodeInfo) map[string]NodeInfo {
+	listed := map[string]NodeInfo{}
 	for _, id := range p.Nodes {
 		if l, ok := known[id]; ok {
 			listed[id] = l

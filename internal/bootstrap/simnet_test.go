@@ -62,7 +62,7 @@ func (w *simNetwork) add(id string, size, voters int, join ...string) *simNode {
 	defer w.mu.Unlock()
 	i := len(w.nodes)
 	n := &simNode{w: w, i: i, addr: addrOf(i), cfg: Config{ID: id, Name: "node-" + id, Address: addrOf(i),
-		Find: staticFind(join...), ClusterSize: size, Voters: voters}}
+		Find: staticFind(join...), Expect: size, Voters: voters}}
 	w.nodes = append(w.nodes, n)
 	return n
 }
@@ -243,7 +243,7 @@ func (k simStore) write(f func()) error {
 	return nil
 }
 
-func (k simStore) SavePromise(p Promise, members map[string]Label) error {
+func (k simStore) SavePromise(p Promise, members map[string]NodeInfo) error {
 	return k.write(func() {
 		k.n.promises = append(k.n.promises, p)
 		for _, l := range members {

@@ -20,32 +20,32 @@ const (
 	Joined   Phase = "joined"
 )
 
-// Label is the name and the last known address of a member. Neither identifies it.
-type Label struct {
+// NodeInfo is the name and the last known address of a member. Neither identifies it.
+type NodeInfo struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 }
 
 // Status is the bootstrap state of a node. It is sent in both probes and probe responses.
 type Status struct {
-	Protocol    int      `json:"protocol"`
-	ID          string   `json:"id"`
-	Instance    string   `json:"instance"` // random per process; detects a copied data directory
-	Name        string   `json:"name"`
-	Address     string   `json:"address"`         // advertised host:port
-	DialedAddr  string   `json:"asked,omitempty"` // in a probe, the address that was dialed
-	ClusterSize int      `json:"cluster_size"`
-	Voters      int      `json:"voters"`
-	Level       uint32   `json:"level"`              // highest supported feature level
-	JoinOnly    bool     `json:"existing,omitempty"` // the node only joins an existing cluster
-	Phase       Phase    `json:"phase"`
-	Candidates  []string `json:"candidates"` // first-hand addresses: --join, its own and callers'; sorted
+	Protocol   int      `json:"protocol"`
+	ID         string   `json:"id"`
+	Instance   string   `json:"instance"` // random per process; detects a copied data directory
+	Name       string   `json:"name"`
+	Address    string   `json:"address"`                  // advertised host:port
+	DialedAddr string   `json:"dialed_address,omitempty"` // in a probe, the address that was dialed
+	Expect     int      `json:"bootstrap_expect"`
+	Voters     int      `json:"voters"`
+	Level      uint32   `json:"feature_level"`       // highest supported feature level
+	JoinOnly   bool     `json:"join_only,omitempty"` // the node only joins an existing cluster
+	Phase      Phase    `json:"phase"`
+	Candidates []string `json:"candidates"` // first-hand addresses: --join, its own and callers'; sorted
 	// Union is the sorted union of Candidates and the candidates reported by other nodes.
-	Union      []string         `json:"union"`
-	Incomplete string           `json:"incomplete,omitempty"` // why Candidates may be incomplete, if so
-	Promise    *Promise         `json:"promise,omitempty"`
-	ClusterID  string           `json:"cluster_id,omitempty"` // when joining or joined
-	Members    map[string]Label `json:"members,omitempty"`    // by node ID, when joined
+	Union      []string            `json:"union"`
+	Incomplete string              `json:"incomplete,omitempty"` // why Candidates may be incomplete, if so
+	Promise    *Promise            `json:"bootstrap_vote,omitempty"`
+	ClusterID  string              `json:"cluster_id,omitempty"` // when joining or joined
+	Members    map[string]NodeInfo `json:"members,omitempty"`    // by node ID, when joined
 }
 
 // Validate returns an error if a status received from another node must not be used. The status of a node that has

@@ -120,7 +120,7 @@ func TestCommitMonitor_TimeoutRunsOnlyWhileElectionHelps(t *testing.T) {
 	for name, before := range map[string]func(*commitMonitor){
 		"this process was paused":         func(w *commitMonitor) { heartbeat(w, most, "b", "c"); time.Sleep(time.Minute) },
 		"a dead voter has returned":       func(w *commitMonitor) { heartbeat(w, time.Minute, "b") },
-		"a voter and a non-voter respond": func(w *commitMonitor) { heartbeat(w, time.Minute, "b", "spare") },
+		"a voter and a non-voter respond": func(w *commitMonitor) { heartbeat(w, time.Minute, "b", "non-voter") },
 		"a voter gets a larger entry": func(w *commitMonitor) {
 			heartbeat(w, most, "b", "c")
 			w.recordSend("c", []*raft.Log{{Data: make([]byte, MinBandwidth/4)}})

@@ -12,8 +12,8 @@ import "fmt"
 // is known. Nodes keep it only in memory, so it lasts until they have all stopped.
 type Epoch struct {
 	ID        string `json:"id"`
-	StartedAt int64  `json:"began"` // Unix milliseconds on the clock of the leader that started it
-	HasLeader bool   `json:"led"`   // the node has a Raft leader now; if false, it had one recently
+	StartedAt int64  `json:"started_at"` // Unix milliseconds on the clock of the leader that started it
+	HasLeader bool   `json:"has_leader"` // the node has a Raft leader now; if false, it had one recently
 }
 
 // Differs reports whether both epochs are known and differ.

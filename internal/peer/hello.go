@@ -25,7 +25,7 @@ const (
 	KindForward Kind = "forward" // commands for the Raft leader
 	KindEvents  Kind = "events"  // events from a member to a proxy
 	KindRelay   Kind = "relay"   // a tunnel to a third node that the caller cannot reach
-	KindReverse Kind = "lend"    // a connection that the callee may use as if it had dialed the caller
+	KindReverse Kind = "reverse" // a connection that the callee may use as if it had dialed the caller
 	KindProbe   Kind = "probe"   // requests a node's identity; allowed before it has a cluster
 )
 
@@ -36,9 +36,9 @@ type Hello struct {
 	Version         int         `json:"version"`
 	MinVersion      int         `json:"min_version"` // the oldest protocol version that it supports
 	Kind            Kind        `json:"kind"`
-	Target          string      `json:"target"`        // ID of the node that the caller wants to reach; empty in probes by address
-	PeerIncarnation Incarnation `json:"seen,omitzero"` // the receiver's latest progress known to the sender
-	Via             string      `json:"via,omitempty"` // name of the relay that the caller uses; empty if direct
+	Target          string      `json:"target"`                    // ID of the node that the caller wants to reach; empty in probes by address
+	PeerIncarnation Incarnation `json:"peer_incarnation,omitzero"` // the receiver's latest progress known to the sender
+	Via             string      `json:"via,omitempty"`             // name of the relay that the caller uses; empty if direct
 }
 
 // Identity identifies a node and describes it to its peers.
@@ -48,9 +48,9 @@ type Identity struct {
 	NodeID      string      `json:"node_id"`
 	Name        string      `json:"name"`
 	Address     string      `json:"address"` // advertised host:port of its peer port
-	Meta        NodeMeta    `json:"about"`
-	Incarnation Incarnation `json:"life"`
-	Epoch       Epoch       `json:"run,omitzero"`
+	Meta        NodeMeta    `json:"node_meta"`
+	Incarnation Incarnation `json:"incarnation"`
+	Epoch       Epoch       `json:"epoch,omitzero"`
 	Ancestors   []string    `json:"ancestors,omitempty"` // cluster IDs that ClusterID replaced through recovery, newest first
 }
 
@@ -58,22 +58,22 @@ type Identity struct {
 type NodeMeta struct {
 	Release      string `json:"release"`             // human-readable build version
 	Zone         string `json:"zone,omitempty"`      // nodes in the same zone can fail together
-	Proxy        bool   `json:"agent,omitempty"`     // it must never become a member (--member never)
+	Proxy        bool   `json:"proxy,omitempty"`     // it must never become a member (--role proxy)
 	Ephemeral    bool   `json:"ephemeral,omitempty"` // its disk does not outlive the process
 	Voters       int    `json:"voters"`              // configured maximum number of voters
-	NonVoters    int    `json:"spares"`              // configured number of non-voters
-	FeatureLevel uint32 `json:"level"`               // the highest feature level that it supports
+	NonVoters    int    `json:"non_voters"`          // configured number of non-voters
+	FeatureLevel uint32 `json:"feature_level"`       // the highest feature level that it supports
 }
 
 // Incarnation identifies a node's process and its progress, either as stored on its disk or as known to a peer. It is
 // used to detect copied and rolled-back data directories: the counters never decrease, and only one process at a time
 // has a given node ID.
 type Incarnation struct {
-	Instance  string `json:"instance"`  // chosen at random when the process starts
-	BootCount uint64 `json:"boot"`      // number of times the data directory has been opened
-	Term      uint64 `json:"term"`      // current Raft term
-	LastIndex uint64 `json:"last"`      // last index of its log
-	Committed uint64 `json:"committed"` // the last index that it knows to be committed; at most LastIndex
+	Instance  string `json:"instance"`   // chosen at random when the process starts
+	BootCount uint64 `json:"boot_count"` // number of times the data directory has been opened
+	Term      uint64 `json:"term"`       // current Raft term
+	LastIndex uint64 `json:"last_index"` // last index of its log
+	Committed uint64 `json:"committed"`  // the last index that it knows to be committed; at most LastIndex
 }
 
 func (i Identity) hello(k Kind, target string) Hello {
@@ -88,17 +88,17 @@ const (
 	CodeBadHello        Code = "bad_hello"
 	CodeVersion         Code = "protocol_version"
 	CodeClusterName     Code = "cluster_name" // the two clusters have different names
-	CodeNotBootstrapped Code = "not_formed"
+	CodeNotBootstrapped Code = "not_bootstrapped"
 	CodeForeignCluster  Code = "foreign_cluster"
 	CodeWrongTarget     Code = "wrong_target"
 	CodeSameIdentity    Code = "same_identity"
 	CodeNotServed       Code = "not_served"
 	CodeCertificate     Code = "certificate"
-	CodeDuplicateNode   Code = "twin"        // two processes have the same node ID
-	CodeSuperseded      Code = "superseded"  // the node has since been restarted
-	CodeRolledBack      Code = "rolled_back" // the disk was rolled back
-	CodeNameInUse       Code = "name_in_use" // another live node has the name
-	CodeClusterFull     Code = "group_full"  // the cluster has reached its maximum number of nodes
+	CodeDuplicateNode   Code = "duplicate_node" // two processes have the same node ID
+	CodeSuperseded      Code = "superseded"     // the node has since been restarted
+	CodeRolledBack      Code = "rolled_back"    // the disk was rolled back
+	CodeNameInUse       Code = "name_in_use"    // another live node has the name
+	CodeClusterFull     Code = "cluster_full"   // the cluster has reached its maximum number of nodes
 )
 
 // isTemporary reports whether a rejection resolves by itself because the node is starting, is stopping or has moved.

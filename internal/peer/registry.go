@@ -16,7 +16,7 @@ type Endpoint struct {
 // PersistedPeer is the information about another node that survives a restart.
 type PersistedPeer struct {
 	Endpoint
-	Incarnation Incarnation `json:"life,omitzero"` // latest known progress, for rollback detection
+	Incarnation Incarnation `json:"incarnation,omitzero"` // latest known progress, for rollback detection
 }
 
 // State is what this node knows about another node. Unknown fields are zero.
@@ -46,13 +46,13 @@ type ForwardConn struct {
 
 // NodeStatus is the status that a node reports about itself, for other nodes to show to an operator.
 type NodeStatus struct {
-	Stopped  bool               `json:"ended,omitempty"`     // it shut down gracefully; cleared by a new process
-	DataLost bool               `json:"data_lost,omitempty"` // its data directory was deleted while it was running
-	Failure  string             `json:"failure,omitempty"`   // why it had to stop
-	Problem  string             `json:"trouble,omitempty"`   // what an operator must fix on that node
-	Warning  string             `json:"notice,omitempty"`    // what an operator will soon have to fix on that node
-	Blocked  string             `json:"blocked,omitempty"`   // addresses of members that it cannot dial; see Registry.BlockedAddresses
-	Conflict ConflictingCluster `json:"rival,omitzero"`      // another cluster that grants the same locks (split brain)
+	Stopped  bool               `json:"stopped,omitempty"`            // it shut down gracefully; cleared by a new process
+	DataLost bool               `json:"data_lost,omitempty"`          // its data directory was deleted while it was running
+	Failure  string             `json:"failure,omitempty"`            // why it had to stop
+	Alarm    string             `json:"alarm,omitempty"`              // what an operator must fix on that node
+	Warning  string             `json:"warning,omitempty"`            // what an operator will soon have to fix on that node
+	Blocked  string             `json:"blocked,omitempty"`            // addresses of members that it cannot dial; see Registry.BlockedAddresses
+	Conflict ConflictingCluster `json:"conflicting_cluster,omitzero"` // another cluster that grants the same locks (split brain)
 }
 
 // ConflictingCluster describes another cluster by one of its nodes and its number of members.
@@ -67,7 +67,7 @@ type LogPosition struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
 
-	SnapshotBytes int64 `json:"arrived,omitempty"` // bytes received of an incoming snapshot; 0 if there is none
+	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"` // bytes received of an incoming snapshot; 0 if there is none
 
 	Applied   uint64 `json:"applied"`             // index up to which the state machine has applied the log
 	Replaying bool   `json:"replaying,omitempty"` // it is still applying the log with which it started

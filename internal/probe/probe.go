@@ -29,7 +29,7 @@ type Report struct {
 // Health is the cluster's health as seen by the probed node, as shown by `sidelock status`.
 type Health struct {
 	State   string `json:"state"`
-	Message string `json:"says"`
+	Message string `json:"message"`
 }
 
 // Leader describes the Raft leader as reported by the probed node.

@@ -44,7 +44,7 @@ func TestLog_Entries_RoundTrip(t *testing.T) {
 		t.Fatalf("%v %v", err, rec.errs)
 	}
 	if m, ok := logs.(raft.MonotonicLogStore); !ok || !m.IsMonotonic() {
-		t.Fatal("raft must empty the log when a snapshot is installed (guard 16)")
+		t.Fatal("raft must empty the log when a snapshot is installed (stale log workaround)")
 	}
 }
 

@@ -22,8 +22,8 @@ type Promise = bootstrap.Promise
 // Membership is the stored state of this node's membership in a cluster.
 type Membership struct {
 	// Once set, Promise and ClusterID are changed only by Recover, SwitchCluster and ClearMembership.
-	Promise   *Promise `json:"promise,omitempty"`    // nil until promised
-	ClusterID string   `json:"cluster_id,omitempty"` // empty until joined
+	Promise   *Promise `json:"bootstrap_vote,omitempty"` // nil until promised
+	ClusterID string   `json:"cluster_id,omitempty"`     // empty until joined
 
 	// Replaced lists the IDs that this cluster had before recoveries, newest first.
 	Replaced []string `json:"replaced,omitempty"`
@@ -32,17 +32,17 @@ type Membership struct {
 	ReplacedBy string `json:"replaced_by,omitempty"`
 	// CloneOf is set if this directory belongs to a clone of a cluster whose original is still running. This node
 	// must not revive the clone where it can reach the original.
-	CloneOf *CloneSource `json:"copy_of,omitempty"`
+	CloneOf *CloneSource `json:"clone_of,omitempty"`
 	// OtherCluster is the ID of another cluster that is running instead of this one, which has no Raft leader.
 	// Recovering this directory would cause a split brain.
-	OtherCluster string `json:"other_group,omitempty"`
+	OtherCluster string `json:"other_cluster,omitempty"`
 	// LogInitialized is set once this node's log has its first entry. From then on, an empty log means that the log
 	// was lost.
-	LogInitialized bool `json:"logged,omitempty"`
+	LogInitialized bool `json:"log_initialized,omitempty"`
 	// HadPeers is set once the cluster has had members other than this node.
-	HadPeers bool `json:"grown,omitempty"`
+	HadPeers bool `json:"had_peers,omitempty"`
 	// Removed is set while this node has a log but is not in the Raft configuration.
-	Removed bool `json:"retired,omitempty"`
+	Removed bool `json:"removed,omitempty"`
 
 	// Recovering is set during a recovery. Open rejects the directory until the recovery has finished.
 	Recovering *Recovery `json:"recovering,omitempty"`

@@ -12,7 +12,7 @@ const raftFile = "raft.db"
 
 // raftState is the only record in raft.db.
 type raftState struct {
-	BootCount uint64 `json:"boots"`             // number of times the directory was opened
+	BootCount uint64 `json:"boot_count"`        // number of times the directory was opened
 	Opening   bool   `json:"opening,omitempty"` // the log may not have the latest count yet
 
 	Term      uint64 `json:"term"`

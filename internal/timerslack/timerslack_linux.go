@@ -15,7 +15,7 @@ const (
 
 // Raise sets the timer slack to 1 ms and re-executes the program, so that all of its threads inherit
 // the setting. It returns without doing anything if the slack is not the Linux default, and also if
-// it fails, because the setting only saves CPU time. See docs/adr/0021-timers-may-be-late.md.
+// it fails, because the setting only saves CPU time. See docs/adr/0021-increase-timer-slack.md.
 func Raise() {
 	runtime.LockOSThread() // the slack belongs to the thread that calls Exec
 	defer runtime.UnlockOSThread()

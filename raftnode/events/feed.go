@@ -2,7 +2,7 @@
 // not intended for use by other modules, and any release may change it.
 //
 // Every replica derives the same events with the same IDs from the same log entries, so a subscriber can resume on
-// another node. See docs/adr/0011-events-from-every-replica.md.
+// another node. See docs/adr/0011-generate-events-on-every-replica.md.
 package events
 
 import (

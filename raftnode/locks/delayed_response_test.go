@@ -31,7 +31,7 @@ func TestHold_ForceReleasedDuringDequeue_NoSecondHolder(t *testing.T) {
 			for h.State().ClaimState != lease.Holding {
 				time.Sleep(time.Millisecond)
 			}
-			do(lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "l", Token: h.State().Token, Message: "why"})
+			do(lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "l", Token: h.State().Token, Message: "message"})
 		}
 		g.beforeResponse = func(w *lease.Command) { // the response is slow too
 			if w.Op == lease.OpEndWait {

@@ -75,7 +75,7 @@ type LostReason string
 const (
 	WaitTimeout     LostReason = "wait_timeout"     // the hold was not granted in time
 	ClusterReplaced LostReason = "cluster_replaced" // the cluster no longer exists
-	StaleSidecar    LostReason = "stale_sidecar"    // the sidecar is stopping and its state is stale
+	StaleNode       LostReason = "stale_node"       // the sidecar is stopping and its state is stale
 )
 
 // Hold acquires a lock or campaigns in an election using the lease in c, which must not be used for anything else.

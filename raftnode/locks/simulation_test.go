@@ -17,14 +17,14 @@ import (
 )
 
 var (
-	searchCount = flag.Uint64("search", uint64(testenv.Cases(50, 200)), "how many random histories to run")
-	searchSeed  = flag.Uint64("search-seed", 1, "the seed of the first history")
+	searchCount = flag.Uint64("simulate", uint64(testenv.Cases(50, 200)), "how many random histories to run")
+	searchSeed  = flag.Uint64("simulate-seed", 1, "the seed of the first history")
 )
 
 // TestService_RandomFaults_KeepsGuarantees runs randomized simulations of three sidecars. Clients use locks,
 // elections and explicit leases, and often switch sidecars. The network drops, delays and duplicates commands. In
 // some runs, sidecars crash or an administrator force-releases locks. The test checks these guarantees from
-// docs/guarantees.md:
+// docs/concepts/guarantees.md:
 //
 //   - No client is granted a resource while another may rely on holding it (P1, P3, P13).
 //   - A client that received wait_timeout or lock_held is granted the resource only if it requests it again (P8).
@@ -103,7 +103,7 @@ func (s *simulation) run() {
 	clients.Wait()
 	s.checkFinalState()
 	if s.t.Failed() {
-		s.t.Logf("repeat this with -search-seed %d -search 1\n%s", s.seed, strings.Join(s.trace, "\n"))
+		s.t.Logf("repeat this with -simulate-seed %d -simulate 1\n%s", s.seed, strings.Join(s.trace, "\n"))
 	}
 }
 

@@ -8,15 +8,18 @@
 //
 //     await withLock("payments", async (signal, token) => charge(order, signal));
 //
-// The sidecar renews the lock until the work finishes, even while this process is busy. If the lock is
-// lost, the signal is aborted before anyone else can acquire it, and withLock rejects with Lost.
+// The sidecar renews the lock until the callback finishes, even while the event loop is blocked. If the
+// lock is lost, the signal is aborted before anyone else can acquire the lock, and withLock rejects with
+// Lost.
 //
-// The work's third argument stores a checkpoint: saved.save("row 4") writes a value that the next
+// The callback's third argument stores checkpoints: saved.save("row 4") writes a value that the next
 // holder can read with saved.load().
 //
-// Environment variables: SIDELOCK_SERVER is the sidecar's address (default http://localhost:5625, or
-// unix:///path). SIDELOCK_API_KEY is the API key, or SIDELOCK_API_KEY_FILE names a file that contains
-// it. SIDELOCK_API_CA names the CA file for an https:// address.
+// Environment variables:
+//     SIDELOCK_SERVER        The sidecar's URL or unix:///path. Defaults to http://localhost:5625.
+//     SIDELOCK_API_KEY       The API key.
+//     SIDELOCK_API_KEY_FILE  A file that contains the API key, used if SIDELOCK_API_KEY is not set.
+//     SIDELOCK_API_CA        The CA certificate file for an https:// URL.
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { randomUUID } = require("node:crypto");
@@ -27,469 +30,502 @@ const https = require("node:https");
 const os = require("node:os");
 const { setTimeout: sleep } = require("node:timers/promises");
 
-const LOOK = 200; // ms between deadline checks
-const PAUSE = 1000; // a longer gap in ms means that the process was paused or busy
-const CATCH_UP = 500; // ms to wait for a response after a pause
+const POLL_INTERVAL_MS = 200; // time between deadline checks, and between retries
+const PAUSE_THRESHOLD_MS = 1000; // a longer gap between checks means that the process was paused or busy
+const PAUSE_GRACE_MS = 500; // how long to wait for a keepalive response after a pause
 
 class Held extends Error {
   code = "lock_held";
 }
 class Lost extends Error {}
 class Unavailable extends Error {}
-for (const one of [Held, Lost, Unavailable]) one.prototype.name = one.name;
+for (const type of [Held, Lost, Unavailable]) type.prototype.name = type.name;
 
 const withLock = (name, work, options = {}) => run("lock", name, work, options);
 
 async function onLeading(name, work, options = {}) {
-  for (let latest;;) {
+  for (let lastError;;) {
     try {
       return await run("election", name, work, options);
     } catch (error) {
       if (!(error instanceof Lost || error instanceof Unavailable)) throw error;
-      if (`${error}` !== latest) console.error(`${error}; trying again`); // log once per outage
-      latest = `${error}`;
+      if (`${error}` !== lastError) console.error(`${error}; retrying`); // log once per outage
+      lastError = `${error}`;
       await sleep(1000, undefined, { signal: options.signal });
     }
   }
 }
 
-const outer = new AsyncLocalStorage(); // the grants held by the current async task
+const activeGrants = new AsyncLocalStorage(); // the grants held by the current async task
 
 async function run(kind, name, work, options) {
-  const grant = new Grant(kind, name, options), others = outer.getStore() ?? [];
-  if (others.some((other) => other.what === grant.what && !other.over)) {
-    const text = `${grant.what}: this task has it already`;
-    if (options.wait === undefined) throw new Error(`${text}, and would wait for itself`);
-    throw new Held(text);
+  const grant = new Grant(kind, name, options);
+  const enclosing = activeGrants.getStore() ?? [];
+  if (enclosing.some((other) => other.label === grant.label && !other.finished)) {
+    const message = `${grant.label} is already held by this task`;
+    if (options.wait === undefined) throw new Error(`${message}; waiting for it would deadlock`);
+    throw new Held(message);
   }
-  await grant.begin();
+  await grant.acquire();
+  const saved = { load: () => grant.load(), save: (data) => grant.save(data) };
+  const { signal } = grant.controller;
   let result, failure;
   try {
-    result = await outer.run([...others, grant], () => work(grant.abort.signal, grant.token, {
-      load: () => grant.load(), save: (data) => grant.save(data),
-    }));
+    result = await activeGrants.run([...enclosing, grant], () => work(signal, grant.token, saved));
   } catch (error) {
     failure = { error };
   }
-  await grant.end(failure);
+  await grant.finish(failure);
   if (failure) throw failure.error;
   return result;
 }
 
-// now returns monotonic milliseconds, including suspended time, which Node's own clock omits on Linux.
 // The file is kept open in case the process runs out of file descriptors.
-const UPTIME = "/proc/uptime";
-const uptime = existsSync(UPTIME) ? openSync(UPTIME) : null, text = Buffer.alloc(64);
-const now = uptime === null
-  ? () => performance.now()
-  : () => 1000 * parseFloat(text.latin1Slice(0, readSync(uptime, text, 0, text.length, 0)));
+const UPTIME_PATH = "/proc/uptime";
+const uptimeFd = existsSync(UPTIME_PATH) ? openSync(UPTIME_PATH) : null;
+const uptimeBuffer = Buffer.alloc(64);
 
-let ca; // the CA for an https:// address
+/** Returns monotonic milliseconds, including time spent suspended, which Node's clock omits on Linux. */
+const now = uptimeFd === null
+  ? () => performance.now()
+  : () => {
+    const length = readSync(uptimeFd, uptimeBuffer, 0, uptimeBuffer.length, 0);
+    return 1000 * parseFloat(uptimeBuffer.latin1Slice(0, length));
+  };
+
+let ca; // the cached CA certificate for https:// URLs
 const readCA = () => {
   if (process.env.SIDELOCK_API_CA) ca ??= readFileSync(process.env.SIDELOCK_API_CA);
   return ca;
 };
 
-// readKey returns the API key. The key file is reread because it may be rotated.
-const readKey = () => {
+/** Returns the API key. The key file is read every time, because it may be rotated. */
+const readApiKey = () => {
   const { SIDELOCK_API_KEY: key, SIDELOCK_API_KEY_FILE: file } = process.env;
   return key || !file ? key : readFileSync(file, "utf8");
 };
 
-const outages = new Map(); // per server: when the outage started and was last observed
+const outages = new Map(); // maps a server to the times when its outage started and was last observed
 
-// outage returns how long a server has been unavailable to this process. During a long outage, calls
-// fail fast so that they do not stall all of the application's requests.
-function outage(server, since) {
-  const { began, noticed } = outages.get(server) ?? { began: since, noticed: since };
-  const first = now() - noticed < 30000 ? Math.min(began, since) : since;
-  outages.set(server, { began: first, noticed: now() });
-  return now() - first;
+/**
+ * Records a failure and returns how long the server has been unavailable to this process. During a long
+ * outage, calls fail fast so that they do not stall all of the application's requests.
+ */
+function recordOutage(server, since) {
+  const previous = outages.get(server) ?? { started: since, lastSeen: since };
+  const started = now() - previous.lastSeen < 30000 ? Math.min(previous.started, since) : since;
+  outages.set(server, { started, lastSeen: now() });
+  return now() - started;
 }
 
-// Grant is the state of a single lock acquisition.
+/** The state of a single lock acquisition. All times are in milliseconds. */
 class Grant {
   constructor(kind, name, { wait, ttl = 15, patience = 5, server, apiKey, signal, ...parameters }) {
-    if (typeof name !== "string") throw new TypeError(`the name must be a string, not ${name}`);
-    for (const [what, it] of Object.entries({ wait: wait ?? 0, ttl, patience })) {
-      if (typeof it !== "number") throw new TypeError(`${what} must be a number of seconds, not ${it}`);
+    if (typeof name !== "string") throw new TypeError(`name must be a string, not ${name}`);
+    for (const [option, value] of Object.entries({ wait: wait ?? 0, ttl, patience })) {
+      if (typeof value !== "number") {
+        throw new TypeError(`${option} must be a number of seconds, not ${value}`);
+      }
     }
     const address = server ?? process.env.SIDELOCK_SERVER ?? "localhost:5625";
     this.server = new URL(address.includes("://") ? address : `http://${address}`);
-    this.key = (apiKey ?? readKey())?.trim();
-    this.what = `${kind} ${name}`;
-    this.which = { kind, name };
+    this.apiKey = (apiKey ?? readApiKey())?.trim();
+    this.label = `${kind} ${name}`;
+    this.resource = { kind, name };
     const owner = `${os.hostname()}:${process.pid}`;
     this.parameters = { owner, ttl: `${Math.round(1000 * ttl)}ms`, ...parameters };
     this.lease = randomUUID(); // a client-chosen ID makes every request idempotent
     this.token = null;
     this.ttl = 15000;
-    this.until = 0; // the safe deadline
-    this.lost = null; // why the lock was lost
+    this.validUntil = 0; // the lock is guaranteed until this time
+    this.lostReason = null; // null unless the lock was lost
     this.version = 0; // last known version of the saved value; 0 if none
-    this.released = 0; // status of the release response; 0 if none yet
-    this.result = { unused: true }; // work outcome, sent with the release
-    this.over = false; // the work has finished
+    this.releaseStatus = 0; // status of the release response; 0 if none yet
+    this.releaseParams = { not_started: true }; // the outcome of the work
+    this.finished = false; // the work has finished
 
-    this.pipe = null; // null while disconnected
+    this.pipeline = null; // null while disconnected
     this.queued = false;
-    this.waitUntil = wait === undefined ? Infinity : now() + 1000 * wait;
+    this.waitDeadline = wait === undefined ? Infinity : now() + 1000 * wait;
     this.patience = 1000 * patience;
-    this.served = now(); // when a sidecar last served this grant
-    this.held = false; // keep is running
-    this.looked = this.catchingUp = 0; // see judge
+    this.lastProgress = now(); // when a sidecar last made progress on this request
+    this.held = false; // the lock has been acquired
+    this.lastCheck = this.graceUntil = 0; // see checkDeadline
 
-    this.abort = new AbortController(); // cancels the work
-    this.caller = signal;
-    this.stop = () => this.abort.abort(signal.reason);
+    this.controller = new AbortController(); // cancels the work
+    this.callerSignal = signal;
+    this.onCallerAbort = () => this.controller.abort(signal.reason);
   }
 
-  loss(cause) {
-    const why = this.lost ?? "its work has ended";
-    return new Lost(`${this.what} is lost (token ${this.token}): ${why}`, { cause });
+  lostError(cause) {
+    const reason = this.lostReason ?? "the callback has already finished";
+    return new Lost(`${this.label} was lost (token ${this.token}): ${reason}`, { cause });
   }
 
   async load() {
-    const { status, data } = await this.ask("GET", "?raw=true");
+    const { status, data } = await this.requestValue("GET", "?raw=true");
     return status === 200 ? data : undefined;
   }
 
   async save(data) {
     const encode = () => JSON.stringify({ value_base64: Buffer.from(data).toString("base64") });
     const body = data === undefined || data === null ? undefined : encode();
-    let unknown = false;
+    const method = body ? "PUT" : "DELETE";
+    let inDoubt = false;
+    const onUnknown = () => { inDoubt = true; };
     for (let status = 0; status !== 200;) {
       // The version check prevents a delayed duplicate from overwriting a later save.
       const query = `?token=${this.token}&version=${this.version}`;
-      const answer = await this.ask(body ? "PUT" : "DELETE", query, body, () => { unknown = true; }).catch((error) => {
-        if (unknown) error.message += "; an earlier attempt may have saved the value";
+      const response = await this.requestValue(method, query, body, onUnknown).catch((error) => {
+        if (inDoubt) error.message += "; an earlier attempt may have saved the value";
         throw error;
       });
-      ({ status } = answer);
-      this.version = JSON.parse(answer.data).version ?? 0;
+      ({ status } = response);
+      this.version = JSON.parse(response.data).version ?? 0;
     }
   }
 
-  // ask sends a request for the saved value, retrying until the response is 200, no_value or
-  // value_changed. It calls onUnknown for each attempt that may have taken effect.
-  async ask(method, query, body, onUnknown) {
-    for (;; await sleep(LOOK)) {
-      if (this.lost || this.over) throw this.loss();
-      let answer, refusal;
+  /**
+   * Sends a request for the saved value, retrying until it returns 200, no_value or version_mismatch.
+   * Calls onUnknown for each attempt whose outcome is unknown.
+   */
+  async requestValue(method, query, body, onUnknown) {
+    for (;; await sleep(POLL_INTERVAL_MS)) {
+      if (this.lostReason || this.finished) throw this.lostError();
+      let response, problem;
       try {
-        answer = await call(this.server, this.key, method, `/v1/values/${this.which.name}${query}`, body);
-        refusal = answer.status === 200 ? {} : JSON.parse(answer.data);
+        const path = `/v1/values/${this.resource.name}${query}`;
+        response = await httpRequest(this.server, this.apiKey, method, path, body);
+        problem = response.status === 200 ? {} : JSON.parse(response.data);
       } catch (error) {
         if (error.code !== "ECONNREFUSED") onUnknown?.();
         continue; // retry until a sidecar responds or the lock is lost
       }
-      const { code, detail, retryable } = refusal;
+      const { code, detail, retryable } = problem;
       if (code === "outcome_unknown") onUnknown?.();
-      if (answer.status === 200 || ["no_value", "value_changed"].includes(code)) return answer;
+      if (response.status === 200 || ["no_value", "version_mismatch"].includes(code)) return response;
       if (code === "stale_token") {
-        this.lost ??= "expired";
-        throw this.loss();
+        this.lostReason ??= "expired";
+        throw this.lostError();
       }
-      if (!retryable || code === "values_full") throw new Error(`${this.what}: ${detail}`);
+      if (!retryable || code === "value_quota_exceeded") throw new Error(`${this.label}: ${detail}`);
     }
   }
 
-  // begin resolves once the lock is guaranteed. After that, keep maintains it.
-  async begin() {
+  /** Resolves once the lock is guaranteed, and starts monitoring it. */
+  async acquire() {
     try {
-      while (!this.isCertain()) {
-        this.caller?.throwIfAborted();
-        await this.step();
-        if (this.lost) this.startAgain();
+      while (!this.isValid()) {
+        this.callerSignal?.throwIfAborted();
+        await this.poll();
+        if (this.lostReason) this.reset();
       }
     } catch (error) {
       if (this.token) await this.release();
-      this.hangUp();
+      this.disconnect();
       throw error;
     }
     this.held = true;
-    this.result = {};
-    this.looked = now();
-    this.caller?.addEventListener("abort", this.stop);
-    if (this.caller?.aborted) this.stop();
-    this.keep();
+    this.releaseParams = {};
+    this.lastCheck = now();
+    this.callerSignal?.addEventListener("abort", this.onCallerAbort);
+    if (this.callerSignal?.aborted) this.onCallerAbort();
+    this.monitor();
   }
 
-  async keep() {
-    while (!this.over && !this.lost) {
-      await this.step();
-      this.judge();
+  /** Monitors the lock until the work finishes, and aborts the work if the lock is lost. */
+  async monitor() {
+    while (!this.finished && !this.lostReason) {
+      await this.poll();
+      this.checkDeadline();
     }
-    if (!this.over) this.abort.abort(this.loss()); // the lock stays reserved until end is called
+    // The connection stays open, which keeps the lock reserved until finish is called.
+    if (!this.finished) this.controller.abort(this.lostError());
   }
 
-  // end releases the lock after the work, and throws Lost if it was already lost. It first aborts
-  // anything that the work left running, such as the rest of a failed Promise.all.
-  async end(failure) {
-    this.caller?.removeEventListener("abort", this.stop);
-    const { lost } = this, certain = this.isCertain();
-    this.over = true;
-    this.abort.abort(new Lost(`${this.what} is released, because its work has ended`));
-    if ("round" in this.parameters) this.result = { exit: failure ? 1 : 0 };
+  /**
+   * Releases the lock after the work, and throws Lost if it was already lost. It first aborts anything
+   * that the work left running, such as the rest of a failed Promise.all.
+   */
+  async finish(failure) {
+    this.callerSignal?.removeEventListener("abort", this.onCallerAbort);
+    const { lostReason } = this;
+    const valid = this.isValid();
+    this.finished = true;
+    this.controller.abort(new Lost(`${this.label} was released because the callback finished`));
+    if ("round" in this.parameters) this.releaseParams = { exit_code: failure ? 1 : 0 };
     await this.release();
-    if (this.result.exit === 0 && certain && !lost && !this.released) await this.tell();
-    this.hangUp();
-    if (!this.released) this.releaseLater();
-    if (lost || [409, 410].includes(this.released) || (!this.released && !certain)) {
-      this.lost = lost ?? "its time was over before the end of the work";
-      throw this.loss(failure?.error);
+    if (this.releaseParams.exit_code === 0 && valid && !lostReason && !this.releaseStatus) {
+      await this.reportRoundDone();
+    }
+    this.disconnect();
+    if (!this.releaseStatus) this.retryRelease();
+    if (lostReason || [409, 410].includes(this.releaseStatus) || (!this.releaseStatus && !valid)) {
+      this.lostReason = lostReason ?? "the lease deadline passed before the callback finished";
+      throw this.lostError(failure?.error);
     }
   }
 
-  // tell waits until the cluster has recorded the round as done, so that it is not repeated.
-  async tell() {
-    console.error(`${this.what}: the round is done, but no sidecar answers; waiting to say so`);
-    const limit = now() + 3600000;
-    for (let turn = 1; !this.released && now() < limit; turn++) {
-      await sleep(LOOK);
-      await this.release({ lookup: lookup(turn) });
+  /** Waits until the cluster has recorded the round as done, so that it is not repeated. */
+  async reportRoundDone() {
+    console.error(`${this.label}: failed to report the completed round; retrying`);
+    const deadline = now() + 3600000;
+    for (let attempt = 1; !this.releaseStatus && now() < deadline; attempt++) {
+      await sleep(POLL_INTERVAL_MS);
+      await this.release({ lookup: rotatingLookup(attempt) });
     }
   }
 
-  // releaseLater retries the release, so that waiters do not have to wait for the TTL.
-  async releaseLater() {
-    while (!this.released && now() < this.until) {
-      await sleep(LOOK, undefined, { ref: false });
+  /** Retries the release so that waiters do not have to wait for the lease to expire. */
+  async retryRelease() {
+    while (!this.releaseStatus && now() < this.validUntil) {
+      await sleep(POLL_INTERVAL_MS, undefined, { ref: false });
       await this.release();
     }
   }
 
-  isCertain() {
-    return now() < this.endBy();
+  isValid() {
+    return now() < this.stopDeadline();
   }
 
-  // endBy returns when the work must stop, which is shortly before the safe deadline.
-  endBy() {
-    return this.until - Math.max(50, this.ttl / 20);
+  /** Returns when the work must stop, which is shortly before the lease can expire. */
+  stopDeadline() {
+    return this.validUntil - Math.max(50, this.ttl / 20);
   }
 
-  // judge marks the lock as lost once its deadline passes. If this process was paused or busy, the
-  // sidecar may have renewed the lock, so it gets a short grace period to confirm that.
-  judge() {
-    const { pipe } = this, time = now(), endBy = this.endBy();
-    if (time - this.looked > PAUSE) this.catchingUp = time + CATCH_UP;
-    this.looked = time;
-    const answered = pipe && !pipe.asking && pipe.asked >= endBy;
-    if (time >= endBy && (time >= this.catchingUp || answered)) {
-      this.lost ??= "it was not renewed in time";
+  /**
+   * Marks the lock as lost once its deadline passes. If this process was paused or busy, the sidecar may
+   * have renewed the lease in the meantime, so it gets a short grace period to confirm the renewal.
+   */
+  checkDeadline() {
+    const { pipeline } = this;
+    const time = now();
+    const stopDeadline = this.stopDeadline();
+    if (time - this.lastCheck > PAUSE_THRESHOLD_MS) this.graceUntil = time + PAUSE_GRACE_MS;
+    this.lastCheck = time;
+    const responded = pipeline && !pipeline.keepalivePending && pipeline.keepaliveSentAt >= stopDeadline;
+    if (time >= stopDeadline && (time >= this.graceUntil || responded)) {
+      this.lostReason ??= "the lease was not renewed in time";
     }
   }
 
-  // step waits briefly for messages from the sidecar and handles them.
-  async step() {
-    this.pipe ??= this.connect();
-    const { pipe } = this;
-    const every = this.token && !this.isCertain() ? 20 : Math.min(2000, this.ttl / 12);
-    if (now() - pipe.asked > every) pipe.ask();
-    const left = this.held ? this.endBy() - now() : LOOK;
-    const lines = await pipe.read(Math.min(LOOK, this.ttl / 12, Math.max(20, left)));
-    for (const line of lines) if (this.pipe) await this.take(line);
-    if (!this.pipe || this.over) return;
-    const { href } = this.server, known = outages.has(href);
-    if (pipe.error) await this.retry(pipe.error.message);
-    else if (!this.held && pipe.asking && now() - pipe.asked > (known ? 1000 : this.patience)) {
-      await this.retry("it hangs, or a proxy holds its answers back");
-    } else if (!this.held && !this.queued && !this.token && now() - this.served > 1000
-        && known && outage(href, this.served) > this.patience) {
-      await this.retry("its group still does not answer");
+  /** Waits briefly for messages from the sidecar and handles them. */
+  async poll() {
+    this.pipeline ??= this.connect();
+    const { pipeline } = this;
+    const interval = this.token && !this.isValid() ? 20 : Math.min(2000, this.ttl / 12);
+    if (now() - pipeline.keepaliveSentAt > interval) pipeline.sendKeepalive();
+    const remaining = this.held ? this.stopDeadline() - now() : POLL_INTERVAL_MS;
+    const lines = await pipeline.read(Math.min(POLL_INTERVAL_MS, this.ttl / 12, Math.max(20, remaining)));
+    for (const line of lines) if (this.pipeline) await this.handleMessage(line);
+    if (!this.pipeline || this.finished) return;
+    const { href } = this.server;
+    const knownOutage = outages.has(href);
+    const timeout = knownOutage ? 1000 : this.patience;
+    if (pipeline.error) {
+      await this.retry(pipeline.error.message);
+    } else if (!this.held && pipeline.keepalivePending && now() - pipeline.keepaliveSentAt > timeout) {
+      await this.retry("timed out; the sidecar is hung or a proxy is buffering responses");
+    } else if (!this.held && !this.queued && !this.token && now() - this.lastProgress > 1000
+        && knownOutage && recordOutage(href, this.lastProgress) > this.patience) {
+      await this.retry("the cluster is still unavailable");
     }
   }
 
   connect() {
-    const pipe = new Pipe(this.server, this.key);
+    const pipeline = new Pipeline(this.server, this.apiKey);
     this.queued = false;
-    const left = this.waitUntil - now();
-    const wait = left === Infinity ? {} : { wait: `${Math.max(0, Math.round(left))}ms` };
-    if (this.token) this.call(pipe, "resume");
-    else this.call(pipe, "hold", { ...wait, ...this.parameters });
-    return pipe;
+    const remaining = this.waitDeadline - now();
+    const wait = remaining === Infinity ? {} : { wait: `${Math.max(0, Math.round(remaining))}ms` };
+    if (this.token) this.send(pipeline, "resume");
+    else this.send(pipeline, "hold", { ...wait, ...this.parameters });
+    return pipeline;
   }
 
-  call(pipe, what, more) {
-    pipe.send({ do: what, ...this.which, lease: this.lease, ...more });
+  send(pipeline, op, params) {
+    pipeline.send({ op, ...this.resource, lease: this.lease, ...params });
   }
 
-  async take(line) {
+  async handleMessage(line) {
     const { status, event } = line;
     if (line.holds) { // keepalive response; validity counts from when the keepalive was sent
-      this.pipe.asking = false;
-      for (const held of line.holds) {
-        this.until = Math.max(this.until, this.pipe.asked + held.valid_for_ms);
+      this.pipeline.keepalivePending = false;
+      for (const hold of line.holds) {
+        this.validUntil = Math.max(this.validUntil, this.pipeline.keepaliveSentAt + hold.valid_for_ms);
       }
-      if (this.queued) this.served = now();
+      if (this.queued) this.lastProgress = now();
     } else if (event === "lost") {
-      this.lost = line.why ?? line.reason;
-    } else if (event) { // queued; jeopardy is left to the deadline check
+      this.lostReason = line.message ?? line.reason;
+    } else if (event) { // "queued"; a "jeopardy" event is covered by the deadline check
       this.queued = true;
-      this.served = now();
+      this.lastProgress = now();
       outages.delete(this.server.href);
     } else if (status < 300 && [null, line.token].includes(this.token)) {
       this.token = line.token;
       this.ttl = line.ttl_ms;
-      this.pipe.ask();
+      this.pipeline.sendKeepalive();
       outages.delete(this.server.href);
     } else if (status < 300 || (this.token && [409, 410, 423].includes(status))) {
-      this.lost = line.reason ?? "expired"; // the cluster no longer knows the lease
+      this.lostReason = line.reason ?? "expired"; // the cluster no longer knows the lease
     } else {
-      await this.takeRefusal(status, line);
+      await this.handleError(status, line);
     }
   }
 
-  async takeRefusal(status, line) {
-    const text = `${this.what}: ${line.detail ?? line.title}`;
+  async handleError(status, line) {
+    const message = `${this.label}: ${line.detail ?? line.title}`;
     if (status === 423 || status === 409) { // 409: the round has already finished
       const holders = (line.holders ?? []).map((holder) => holder.owner).join(", ");
-      const error = new Held(holders ? `${this.what} is held by ${holders}` : text);
+      const error = new Held(holders ? `${this.label} is held by ${holders}` : message);
       throw Object.assign(error, { code: line.code });
     }
-    if (status === 410) this.startAgain(); // the queue position was lost
-    else if (this.token || status >= 500 || line.retryable) await this.retry(text);
-    else throw new Error(text);
+    if (status === 410) this.reset(); // the queue position was lost
+    else if (this.token || status >= 500 || line.retryable) await this.retry(message);
+    else throw new Error(message);
   }
 
-  startAgain() {
-    this.hangUp();
-    this.lost = this.token = null;
-    this.until = 0;
+  reset() {
+    this.disconnect();
+    this.lostReason = this.token = null;
+    this.validUntil = 0;
     this.lease = randomUUID();
   }
 
-  async retry(why) {
-    this.hangUp();
-    if (!this.held && outage(this.server.href, this.served) > this.patience) {
-      throw new Unavailable(`${this.what}: no sidecar serves it at ${this.server.href}: ${why}`);
+  async retry(cause) {
+    this.disconnect();
+    if (!this.held && recordOutage(this.server.href, this.lastProgress) > this.patience) {
+      throw new Unavailable(`${this.label}: sidecar at ${this.server.href} is unavailable: ${cause}`);
     }
-    await sleep(this.held ? 20 : LOOK);
+    await sleep(this.held ? 20 : POLL_INTERVAL_MS);
   }
 
-  // hangUp closes the connection. The sidecar releases the lock when it detects the disconnect.
-  hangUp() {
-    this.pipe?.close();
-    this.pipe = null;
+  /** Closes the connection. The sidecar releases the lock when it detects the disconnect. */
+  disconnect() {
+    this.pipeline?.close();
+    this.pipeline = null;
   }
 
-  // release sends a release request, and sets released if a sidecar responds within two seconds.
-  async release(more) {
-    const pipe = new Pipe(this.server, this.key, more), limit = now() + 2000;
-    this.call(pipe, "release", this.result);
-    while (!this.released && !pipe.error && now() < limit) {
-      for (const { status } of await pipe.read(LOOK)) {
-        if (status < 423) this.released = status; // otherwise, try again
+  /** Sends a release request, and sets releaseStatus if a sidecar responds within two seconds. */
+  async release(requestOptions) {
+    const pipeline = new Pipeline(this.server, this.apiKey, requestOptions);
+    const deadline = now() + 2000;
+    this.send(pipeline, "release", this.releaseParams);
+    while (!this.releaseStatus && !pipeline.error && now() < deadline) {
+      for (const { status } of await pipeline.read(POLL_INTERVAL_MS)) {
+        if (status < 423) this.releaseStatus = status; // the caller retries on any other status
       }
     }
-    pipe.close();
+    pipeline.close();
   }
 }
 
-// lookup resolves a server, putting a different address first on each turn in case a sidecar is hung.
-const lookup = (turn) => (host, options, done) => {
-  dns.lookup(host, { ...options, all: true }, (error, found = []) => {
-    const first = found[turn % found.length];
-    if (options.all) done(error, [first, ...found]);
-    else done(error, first?.address, first?.family);
+/** Returns a DNS lookup that puts a different address first on each attempt, in case a sidecar is hung. */
+const rotatingLookup = (attempt) => (host, options, callback) => {
+  dns.lookup(host, { ...options, all: true }, (error, addresses = []) => {
+    const first = addresses[attempt % addresses.length];
+    if (options.all) callback(error, [first, ...addresses]);
+    else callback(error, first?.address, first?.family);
   });
 };
 
-// open starts a request on a dedicated connection.
-function open(server, key, method, path, type, more) {
-  const headers = { "Content-Type": type, Connection: "close" };
+/** Starts a request on a dedicated connection. */
+function openRequest(server, key, method, path, contentType, requestOptions) {
+  const headers = { "Content-Type": contentType, Connection: "close" };
   if (key) headers.Authorization = `Bearer ${key}`;
   const { request } = server.protocol === "https:" ? https : http;
-  const options = { method, agent: false, headers, ca: readCA(), ...more }, { pathname } = server;
+  const options = { method, agent: false, headers, ca: readCA(), ...requestOptions };
+  const { pathname } = server;
   if (server.protocol === "unix:") return request({ ...options, socketPath: pathname, path });
   return request(new URL(`${pathname.replace(/\/$/, "")}${path}`, server), options);
 }
 
-// call sends a single request outside the pipeline.
-function call(server, key, method, path, body) {
-  return new Promise((done, fail) => {
-    const request = open(server, key, method, path, "application/json");
-    request.setTimeout(2000, () => request.destroy(new Error("no answer")));
-    request.on("error", fail).on("response", (answer) => {
-      const parts = [];
-      answer.on("error", fail).on("data", (part) => parts.push(part))
-        .on("end", () => done({ status: answer.statusCode, data: Buffer.concat(parts) }));
+/** Sends a single request outside the pipeline, and resolves with its status and body. */
+function httpRequest(server, key, method, path, body) {
+  return new Promise((resolve, reject) => {
+    const request = openRequest(server, key, method, path, "application/json");
+    request.setTimeout(2000, () => request.destroy(new Error("request timed out")));
+    request.on("error", reject).on("response", (response) => {
+      const chunks = [];
+      response.on("error", reject).on("data", (chunk) => chunks.push(chunk))
+        .on("end", () => resolve({ status: response.statusCode, data: Buffer.concat(chunks) }));
     });
     request.end(body);
   });
 }
 
-// Pipe is a POST /v1/pipeline connection. Requests and responses are newline-delimited JSON.
-class Pipe {
-  constructor(server, key, more) {
-    this.asked = now(); // when the last keepalive was sent
-    this.asking = false; // a keepalive is in flight
-    this.calls = 0;
+/** A POST /v1/pipeline connection. Requests and responses are newline-delimited JSON. */
+class Pipeline {
+  constructor(server, key, requestOptions) {
+    this.keepaliveSentAt = now(); // when the last keepalive was sent
+    this.keepalivePending = false;
+    this.lastId = 0;
     this.lines = [];
     this.error = null; // why the connection closed
     this.wake = () => {};
-    this.request = open(server, key, "POST", "/v1/pipeline", "application/x-ndjson", more);
-    this.request.on("response", (answer) => this.listen(answer));
-    this.request.on("error", (error) => this.end(error));
+    this.request = openRequest(server, key, "POST", "/v1/pipeline", "application/x-ndjson", requestOptions);
+    this.request.on("response", (response) => this.readResponse(response));
+    this.request.on("error", (error) => this.fail(error));
   }
 
-  listen(answer) {
+  readResponse(response) {
     let text = "";
-    answer.setEncoding("utf8");
-    answer.on("error", (error) => this.end(error)).on("data", (data) => {
+    response.setEncoding("utf8");
+    response.on("error", (error) => this.fail(error)).on("data", (data) => {
       text += data;
-      if (answer.statusCode !== 200) return;
+      if (response.statusCode !== 200) return;
       const lines = text.split("\n");
       text = lines.pop();
-      for (const line of lines) this.take(line);
+      for (const line of lines) this.parseLine(line);
       this.wake();
     }).on("end", () => {
-      const { statusCode: status } = answer;
-      if (status !== 200) this.take(text, { status }); // the whole pipeline was rejected
-      this.end(new Error("it has ended the connection"));
+      const { statusCode: status } = response;
+      if (status !== 200) this.parseLine(text, { status }); // the whole pipeline was rejected
+      this.fail(new Error("connection closed by the server"));
     });
   }
 
-  take(line, more) {
+  parseLine(line, extraFields) {
     try {
-      if (line) this.lines.push({ ...JSON.parse(line), ...more });
+      if (line) this.lines.push({ ...JSON.parse(line), ...extraFields });
     } catch {
-      this.end(new Error("what answers is no sidecar"));
+      this.fail(new Error("invalid JSON in response; the server may not be a sidelock node"));
     }
   }
 
-  end(error) {
+  fail(error) {
     this.error ??= error;
     this.wake();
   }
 
   close() {
-    this.end(new Error("closed"));
+    this.fail(new Error("closed"));
     this.request.destroy();
   }
 
-  send(call) {
-    this.calls++;
-    this.request.write(`${JSON.stringify({ id: this.calls, ...call })}\n`);
+  send(request) {
+    this.lastId++;
+    this.request.write(`${JSON.stringify({ id: this.lastId, ...request })}\n`);
   }
 
-  // ask sends a keepalive to learn the lock's validity, unless one is already in flight.
-  ask() {
-    if (this.asking) return;
-    this.asked = now();
-    this.asking = true;
-    this.send({ do: "alive" });
+  /** Sends a keepalive to learn the lock's validity, unless one is already in flight. */
+  sendKeepalive() {
+    if (this.keepalivePending) return;
+    this.keepaliveSentAt = now();
+    this.keepalivePending = true;
+    this.send({ op: "keepalive" });
   }
 
-  // read returns the lines received within ms. Data that arrived during a process pause is included,
-  // because Node polls sockets between timers and setImmediate callbacks.
-  async read(ms) {
+  /**
+   * Returns the messages received within timeoutMs. Data that arrived during a process pause is included,
+   * because Node polls sockets between timers and setImmediate callbacks.
+   */
+  async read(timeoutMs) {
     if (!this.lines.length && !this.error) {
-      await new Promise((done) => {
-        const timer = setTimeout(() => setImmediate(done), ms);
+      await new Promise((resolve) => {
+        const timer = setTimeout(() => setImmediate(resolve), timeoutMs);
         this.wake = () => {
           clearTimeout(timer);
-          done();
+          resolve();
         };
       });
     }

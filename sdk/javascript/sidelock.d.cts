@@ -7,32 +7,35 @@ export interface Options {
   patience?: number;
   /** The sidecar's URL or unix:///path. Default: $SIDELOCK_SERVER, or http://localhost:5625. */
   server?: string;
-  /** Default: $SIDELOCK_API_KEY, or the contents of the file named by $SIDELOCK_API_KEY_FILE. */
+  /** The API key. Default: $SIDELOCK_API_KEY, or the contents of the file named by $SIDELOCK_API_KEY_FILE. */
   apiKey?: string;
-  /** Cancels the wait. Once the work has started, it aborts the signal passed to the work. */
+  /** Cancels the wait. Once the callback has started, aborting it also aborts the callback's signal. */
   signal?: AbortSignal;
-  /** Names one run of a periodic job, such as "2026-12-22". Rejects with Held if that run is already done. */
+  /** Identifies one run of a periodic job, such as "2026-12-22". If it is already done, the call rejects with Held. */
   round?: string;
   /** Maximum number of attempts for the round. Default: 1. */
-  attempts?: number;
+  max_attempts?: number;
   /** Additional HTTP API parameters, such as limit or owner. */
   [parameter: string]: unknown;
 }
 
 /**
- * signal is aborted before anyone else can acquire the lock, which includes when the work returns, so read the whole
- * body of a fetch response first. Send the fencing token with each write.
+ * A callback that runs while the lock is held.
+ *
+ * @param signal Aborted before anyone else can acquire the lock. It is also aborted when the callback finishes, so
+ *     read the whole body of a fetch response before returning.
+ * @param token The fencing token. Send it with every write.
+ * @param saved The value stored with the lock.
  */
 export type Work<T> = (signal: AbortSignal, token: number, saved: Saved) => T | Promise<T>;
 
 /** A value of up to 32 KiB that outlives the lock, so that the next holder can resume from a checkpoint. */
 export interface Saved {
-  /** Returns the value saved by a holder of this resource, if any. */
+  /** Returns the value saved by the current or an earlier holder, or undefined if there is none. */
   load(): Promise<Buffer | undefined>;
   /**
    * Replaces the value, or deletes it if data is undefined. Rejects with Lost if the lock is lost. Nothing is
-   * written after the loss, but an attempt whose response was lost may have succeeded before it, in which case the
-   * error message mentions that.
+   * written after the loss. If an earlier attempt got no response and may have succeeded, the error message says so.
    */
   save(data?: string | Uint8Array): Promise<void>;
 }
@@ -47,7 +50,7 @@ export function withLock<T>(name: string, work: Work<T>, options?: Options): Pro
 
 /**
  * Calls work when this process becomes the leader, and campaigns again whenever leadership is lost. Returns the
- * result of work. The value option, such as the leader's address, is visible to other clients.
+ * result of work. Set the value option, for example to this process's address, to publish it to other clients.
  */
 export function onLeading<T>(
   name: string, work: Work<T>, options?: Options & { value?: string },
@@ -60,5 +63,8 @@ export class Held extends Error {
 }
 /** The lock was lost before the work finished. The work may be incomplete. */
 export class Lost extends Error {}
-/** No sidecar responded, or there is no quorum. Any undelivered grant expires on its own. */
+/**
+ * No sidecar responded, or the cluster has no quorum. If the lock was granted but the response never arrived, the
+ * grant expires on its own.
+ */
 export class Unavailable extends Error {}

@@ -11,20 +11,20 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Held, onLeading, withLock } from "./sidelock.cjs";
 
-const name = () => `js-${randomUUID()}`;
+const uniqueName = () => `js-${randomUUID()}`;
 
-test("a call that blocks the event loop for longer than the TTL keeps the lock", async () => {
-  await withLock(name(), async (signal) => {
+test("keeps the lock while the event loop is blocked for longer than the TTL", async () => {
+  await withLock(uniqueName(), async (signal) => {
     execFileSync("sleep", ["5"]);
     await sleep(1500);
     assert.equal(signal.aborted, false);
   }, { ttl: 2 });
 });
 
-test("a task that would wait for itself gets an error, and others wait", async () => {
-  const lock = name();
+test("rejects a reentrant acquire and queues other tasks", async () => {
+  const lock = uniqueName();
   await withLock(lock, async () => {
-    await assert.rejects(withLock(lock, () => {}), /wait for itself/);
+    await assert.rejects(withLock(lock, () => {}), /would deadlock/);
   });
   let inside = 0;
   await Promise.all([1, 2, 3].map(() => withLock(lock, async () => {
@@ -34,49 +34,49 @@ test("a task that would wait for itself gets an error, and others wait", async (
   })));
 });
 
-test("the caller's signal ends the wait, and the work", async () => {
-  const lock = name(), soon = () => ({ signal: AbortSignal.timeout(500) });
+test("the caller's signal cancels both the wait and the callback", async () => {
+  const lock = uniqueName(), withTimeout = () => ({ signal: AbortSignal.timeout(500) });
   const holder = withLock(lock, () => sleep(2000));
   await sleep(200);
-  await assert.rejects(withLock(lock, () => {}, soon()), { name: "TimeoutError" });
+  await assert.rejects(withLock(lock, () => {}, withTimeout()), { name: "TimeoutError" });
   await holder;
   const work = (signal) => sleep(20000, null, { signal });
-  await assert.rejects(withLock(lock, work, soon()), { name: "AbortError" });
+  await assert.rejects(withLock(lock, work, withTimeout()), { name: "AbortError" });
 });
 
-test("a round runs until it is done", async () => {
-  const lock = name(), tonight = { round: "2026-12-22", attempts: 2 };
-  await assert.rejects(withLock(lock, () => { throw new TypeError("mine"); }, tonight), /mine/);
-  await withLock(lock, () => {}, tonight);
-  await assert.rejects(withLock(lock, () => {}, tonight), { name: "Held" });
+test("retries a round until it is done", async () => {
+  const lock = uniqueName(), nightly = { round: "2026-12-22", max_attempts: 2 };
+  await assert.rejects(withLock(lock, () => { throw new TypeError("boom"); }, nightly), /boom/);
+  await withLock(lock, () => {}, nightly);
+  await assert.rejects(withLock(lock, () => {}, nightly), { name: "Held" });
   await withLock(lock, () => {}, { round: "2026-12-23" });
 });
 
-test("the end of a round finds another sidecar", async (t) => {
-  const { hostname, port } = new URL(process.env.SIDELOCK_SERVER), silent = net.createServer(() => {});
-  await new Promise((done) => silent.listen(port, "127.0.0.253", done));
-  t.after(() => silent.close());
-  const log = t.mock.method(console, "error", () => {}), found = [{ address: hostname, family: 4 }];
-  t.mock.method(dns, "lookup", (host, { all }, done) => {
-    if (all) done(null, [...found]);
-    else done(null, found[0].address, 4);
+test("fails over to another sidecar to report a completed round", async (t) => {
+  const { hostname, port } = new URL(process.env.SIDELOCK_SERVER), hungServer = net.createServer(() => {});
+  await new Promise((resolve) => hungServer.listen(port, "127.0.0.253", resolve));
+  t.after(() => hungServer.close());
+  const log = t.mock.method(console, "error", () => {}), addresses = [{ address: hostname, family: 4 }];
+  t.mock.method(dns, "lookup", (host, { all }, callback) => {
+    if (all) callback(null, [...addresses]);
+    else callback(null, addresses[0].address, 4);
   });
-  const lock = name(), tonight = { round: "2026-12-22", server: `localhost:${port}` };
-  await withLock(lock, () => found.unshift({ address: "127.0.0.253", family: 4 }), tonight);
-  assert.match(log.mock.calls[0].arguments[0], /the round is done/);
-  delete tonight.server;
-  await assert.rejects(withLock(lock, () => {}, tonight), { code: "round_done" });
+  const lock = uniqueName(), nightly = { round: "2026-12-22", server: `localhost:${port}` };
+  await withLock(lock, () => addresses.unshift({ address: "127.0.0.253", family: 4 }), nightly);
+  assert.match(log.mock.calls[0].arguments[0], /failed to report the completed round/);
+  delete nightly.server;
+  await assert.rejects(withLock(lock, () => {}, nightly), { code: "round_done" });
 });
 
-test("an outage is logged once while waiting to lead", async (t) => {
+test("onLeading logs an outage only once", async (t) => {
   const log = t.mock.method(console, "error", () => {});
   const signal = AbortSignal.timeout(2500), options = { server: "127.0.0.1:1", patience: 0, signal };
-  await assert.rejects(onLeading(name(), () => {}, options));
+  await assert.rejects(onLeading(uniqueName(), () => {}, options));
   assert.equal(log.mock.callCount(), 1);
 });
 
-test("an empty value is not the same as none", async () => {
-  await withLock(name(), async (signal, token, saved) => {
+test("distinguishes an empty value from a missing one", async () => {
+  await withLock(uniqueName(), async (signal, token, saved) => {
     await saved.save("");
     assert.equal((await saved.load())?.length, 0);
     await saved.save();
@@ -85,37 +85,37 @@ test("an empty value is not the same as none", async () => {
   });
 });
 
-test("a wrong parameter is named", async () => {
+test("rejects invalid arguments with a descriptive error", async () => {
   await assert.rejects(withLock(17, () => {}), /name must be a string/);
-  await assert.rejects(withLock(name(), () => {}, { wait: "1s" }), /wait must be a number/);
-  await assert.rejects(withLock(name(), () => {}, { ttl: "5m" }), /ttl must be a number/);
+  await assert.rejects(withLock(uniqueName(), () => {}, { wait: "1s" }), /wait must be a number/);
+  await assert.rejects(withLock(uniqueName(), () => {}, { ttl: "5m" }), /ttl must be a number/);
 });
 
-test("what the work returns or throws comes through", async () => {
-  assert.equal(await withLock(name(), () => 7), 7);
-  await assert.rejects(withLock(name(), () => { throw new TypeError("mine"); }), /mine/);
+test("propagates the callback's result or error", async () => {
+  assert.equal(await withLock(uniqueName(), () => 7), 7);
+  await assert.rejects(withLock(uniqueName(), () => { throw new TypeError("boom"); }), /boom/);
 });
 
-test("what still runs when the work has ended hears of it", async () => {
-  const lock = name();
-  let rest;
+test("aborts pending operations when the callback finishes", async () => {
+  const lock = uniqueName();
+  let pending;
   await assert.rejects(withLock(lock, (signal) => {
-    rest = sleep(20000, null, { signal });
-    return Promise.all([rest, Promise.reject(new TypeError("mine"))]);
-  }), /mine/);
-  await assert.rejects(rest, { name: "AbortError" });
+    pending = sleep(20000, null, { signal });
+    return Promise.all([pending, Promise.reject(new TypeError("boom"))]);
+  }), /boom/);
+  await assert.rejects(pending, { name: "AbortError" });
 });
 
-test("the work does not begin if the lock is lost at once", async (t) => {
-  const lock = name(), { write } = http.ClientRequest.prototype;
+test("does not start the callback if the lock is lost immediately", async (t) => {
+  const lock = uniqueName(), { write } = http.ClientRequest.prototype;
   const curl = (path, ...args) =>
     JSON.parse(execFileSync("curl", ["-sS", ...args, `${process.env.SIDELOCK_SERVER}/v1/${path}`]));
   let lease;
   t.mock.method(http.ClientRequest.prototype, "write", function (line) {
     write.call(this, line);
-    const call = JSON.parse(line);
-    if (call.do === "hold") lease ??= call.lease;
-    if (call.do !== "alive" || !lease) return;
+    const request = JSON.parse(line);
+    if (request.op === "hold") lease ??= request.lease;
+    if (request.op !== "keepalive" || !lease) return;
     const first = lease;
     lease = "";
     setImmediate(() => { // block the event loop so that the response and the loss arrive together
@@ -127,13 +127,13 @@ test("the work does not begin if the lock is lost at once", async (t) => {
   await assert.rejects(withLock(lock, () => {}, { wait: 0 }), Held);
 });
 
-test("a process without free file descriptors keeps and releases its lock", () => {
+test("keeps and releases the lock when file descriptors are exhausted", () => {
   const program = `
     const { withLock } = require("./sidelock.cjs"), { openSync, closeSync } = require("fs");
-    withLock("${name()}", async () => {
+    withLock("${uniqueName()}", async () => {
       const files = [];
       try { for (;;) files.push(openSync("/dev/null")); } catch {}
-      await new Promise((done) => setTimeout(done, 1000));
+      await new Promise((resolve) => setTimeout(resolve, 1000));
       setTimeout(() => files.forEach(closeSync), 500);
       return "done";
     }).then(console.log);`;

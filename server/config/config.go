@@ -16,36 +16,36 @@ type Serve struct {
 	Node    string `flag:"node" placeholder:"NAME" help:"Name of this node. Default: the host name."`
 	DataDir string `flag:"data-dir" placeholder:"DIR" help:"Data directory. Default: sidelock in the XDG state directory."`
 
-	APIAddr       []string `flag:"api-addr" placeholder:"HOST:PORT" default:"127.0.0.1:5625" help:"API listen address; repeatable. 127.0.0.1 and [::1] imply each other."`
-	APISocket     string   `flag:"api-socket" placeholder:"PATH" help:"Unix socket that also serves the API."`
-	APITLSCert    string   `flag:"api-tls-cert" placeholder:"FILE" secure:"" help:"TLS certificate chain for the API (PEM). Reloaded on change."`
-	APITLSKey     string   `flag:"api-tls-key" placeholder:"FILE" secure:"" help:"Private key for --api-tls-cert (PEM)."`
-	APIAccessFile string   `flag:"api-access-file" placeholder:"FILE" secure:"" help:"File of API keys and their permissions. Reloaded on change."`
-	WithoutTLS    bool     `flag:"api-without-tls" help:"Allow plain HTTP on non-loopback addresses. This exposes API keys and lease IDs to the network."`
-	WithoutKeys   bool     `flag:"api-without-keys" help:"Serve the API on non-loopback addresses without keys. Anyone who can reach it can acquire and release any lock."`
-	AllowHost     []string `flag:"allow-host" placeholder:"NAME" help:"Additional host name allowed in API URLs; repeatable. localhost and IP addresses are always allowed."`
-	OpsAddr       string   `flag:"ops-addr" placeholder:"HOST:PORT" help:"Address for probes and metrics: read-only, without authentication. Default: off."`
+	APIAddr           []string `flag:"api-addr" placeholder:"HOST:PORT" default:"127.0.0.1:5625" help:"API listen address; repeatable. 127.0.0.1 and [::1] imply each other."`
+	APISocket         string   `flag:"api-socket" placeholder:"PATH" help:"Unix socket that also serves the API."`
+	APITLSCert        string   `flag:"api-tls-cert" placeholder:"FILE" secure:"" help:"TLS certificate chain for the API (PEM). Reloaded on change."`
+	APITLSKey         string   `flag:"api-tls-key" placeholder:"FILE" secure:"" help:"Private key for --api-tls-cert (PEM)."`
+	APIAuthFile       string   `flag:"api-auth-file" placeholder:"FILE" secure:"" help:"File of API keys and their permissions. Reloaded on change."`
+	APIInsecureNoTLS  bool     `flag:"api-insecure-no-tls" help:"Allow plain HTTP on non-loopback addresses. This exposes API keys and lease IDs to the network."`
+	APIInsecureNoAuth bool     `flag:"api-insecure-no-auth" help:"Serve the API on non-loopback addresses without keys. Anyone who can reach it can acquire and release any lock."`
+	AllowHost         []string `flag:"allow-host" placeholder:"NAME" help:"Additional host name allowed in API URLs; repeatable. localhost and IP addresses are always allowed."`
+	OpsAddr           string   `flag:"ops-addr" placeholder:"HOST:PORT" help:"Address for probes and metrics: read-only, without authentication. Default: off."`
 
-	WithoutConsul bool `flag:"api-without-consul" help:"Disable the Consul-compatible API for locks and small values."`
+	DisableConsulAPI bool `flag:"disable-consul-api" help:"Disable the Consul-compatible API for locks and small values."`
 
-	PeerAddr      string   `flag:"peer-addr" placeholder:"HOST:PORT" default:"127.0.0.1:5626" help:"Listen address for peer connections."`
-	PeerAdvertise string   `flag:"peer-advertise" placeholder:"HOST[:PORT]" help:"Address advertised to peers. Default: --peer-addr, or the address of the outgoing interface."`
-	ClusterName   string   `flag:"cluster-name" placeholder:"NAME" help:"Cluster name. Nodes with a different cluster name are rejected. Default: the name in --peer-tls-cert, if that is set."`
-	ClusterSize   int      `flag:"cluster-size" placeholder:"N" help:"Number of nodes required to bootstrap a new cluster. Default: 1."`
-	Join          []string `flag:"join" placeholder:"WHERE" help:"Where to find peers: host:port, dns:name:port, srv:name or file:path; repeatable. May include this node."`
-	ClusterState  string   `flag:"cluster-state" placeholder:"STATE" enum:"new,existing" default:"new" help:"new: join a cluster or bootstrap one. existing: never bootstrap; wait for a cluster to join."`
-	FormAtOnce    bool     `flag:"form-at-once" hidden:"" help:"Bootstrap as soon as all nodes are present. Safe only if no other cluster can exist."`
-	Voters        int      `flag:"voters" placeholder:"N" default:"3" help:"Number of voters; must be odd."`
-	Spares        int      `flag:"spares" placeholder:"N" default:"2" help:"Number of spares, which replicate all data and replace failed voters."`
-	Member        string   `flag:"member" placeholder:"WHEN" enum:"auto,never" default:"auto" help:"auto: may become a voter or spare. never: always an agent, which only forwards requests."`
-	Ephemeral     bool     `flag:"ephemeral" help:"Leave the cluster on shutdown. Use this if the data directory does not outlive the process."`
-	Zone          string   `flag:"zone" placeholder:"NAME" help:"Rack or data center of this node. Voters are spread across zones."`
+	PeerAddr             string   `flag:"peer-addr" placeholder:"HOST:PORT" default:"127.0.0.1:5626" help:"Listen address for peer connections."`
+	PeerAdvertise        string   `flag:"peer-advertise" placeholder:"HOST[:PORT]" help:"Address advertised to peers. Default: --peer-addr, or the address of the outgoing interface."`
+	ClusterName          string   `flag:"cluster-name" placeholder:"NAME" help:"Cluster name. Nodes with a different cluster name are rejected. Default: the name in --peer-tls-cert, if that is set."`
+	BootstrapExpect      int      `flag:"bootstrap-expect" placeholder:"N" help:"Number of nodes required to bootstrap a new cluster. Default: 1."`
+	Join                 []string `flag:"join" placeholder:"WHERE" help:"Where to find peers: host:port, dns:name:port, srv:name or file:path; repeatable. May include this node."`
+	ClusterState         string   `flag:"cluster-state" placeholder:"STATE" enum:"new,existing" default:"new" help:"new: join a cluster or bootstrap one. existing: never bootstrap; wait for a cluster to join."`
+	BootstrapImmediately bool     `flag:"bootstrap-immediately" hidden:"" help:"Bootstrap as soon as all nodes are present. Safe only if no other cluster can exist."`
+	Voters               int      `flag:"voters" placeholder:"N" default:"3" help:"Number of voters; must be odd."`
+	NonVoters            int      `flag:"non-voters" placeholder:"N" default:"2" help:"Number of non-voters, which replicate all data and replace failed voters."`
+	Role                 string   `flag:"role" placeholder:"ROLE" enum:"auto,proxy" default:"auto" help:"auto: may become a voter or non-voter. proxy: never holds a replica, and only forwards requests."`
+	Ephemeral            bool     `flag:"ephemeral" help:"Leave the cluster on shutdown. Use this if the data directory does not outlive the process."`
+	Zone                 string   `flag:"zone" placeholder:"NAME" help:"Rack or data center of this node. Voters are spread across zones."`
 
 	PeerSecretFile string `flag:"peer-secret-file" placeholder:"FILE" secure:"" help:"File containing the secret shared by all nodes in the cluster. Reloaded on change."`
 	PeerTLSCA      string `flag:"peer-tls-ca" placeholder:"FILE" secure:"" help:"CA certificates for peers (PEM), instead of a secret. Reloaded on change."`
 	PeerTLSCert    string `flag:"peer-tls-cert" placeholder:"FILE" secure:"" help:"This node's certificate chain for peer connections (PEM)."`
 	PeerTLSKey     string `flag:"peer-tls-key" placeholder:"FILE" secure:"" help:"Private key for --peer-tls-cert (PEM)."`
-	PeerWithoutTLS bool   `flag:"peer-without-tls" help:"Allow peers without a secret or certificates. Anyone who can reach the peer port has full access."`
+	PeerInsecure   bool   `flag:"peer-insecure" help:"Allow peers without a secret or certificates. Anyone who can reach the peer port has full access."`
 
 	RaftTiming string `flag:"raft-timing" placeholder:"SET" enum:"fast,lan,wan" default:"lan" help:"Timeouts for one rack (fast), one data center (lan) or several regions (wan)."`
 
@@ -62,18 +62,18 @@ type Serve struct {
 	AuditLog string `flag:"audit-log" placeholder:"FILE" secure:"" help:"File to which each grant, release and rejected caller is logged as a JSON line; - means standard output. Default: none."`
 
 	// Derived from the flags.
-	PeersClosed bool         // do not open the peer port; no node may join this single-node cluster
-	DrainAlone  bool         // drain even a single-node cluster, because DrainTimeout was set
-	Warnings    []string     // already logged by `serve`
-	Audit       *slog.Logger // nil if there is no audit log
-	AuditLost   func() int64 // returns the number of dropped audit log lines
+	PeersClosed  bool         // do not open the peer port; no node may join this single-node cluster
+	DrainAlone   bool         // drain even a single-node cluster, because DrainTimeout was set
+	Warnings     []string     // already logged by `serve`
+	Audit        *slog.Logger // nil if there is no audit log
+	AuditDropped func() int64 // returns the number of dropped audit log lines
 }
 
 // JoinOnly reports whether the node only joins an existing cluster and never bootstraps one.
 func (cfg *Serve) JoinOnly() bool { return cfg.ClusterState == "existing" }
 
 // IsProxy reports whether the node is configured never to become a member.
-func (cfg *Serve) IsProxy() bool { return cfg.Member == "never" }
+func (cfg *Serve) IsProxy() bool { return cfg.Role == "proxy" }
 
 // AdminSocket is the name of the Unix socket in the data directory on which a node serves admin requests.
 const AdminSocket = "admin.sock"

@@ -35,14 +35,14 @@ func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Manage
 // APIKeys loads the API keys and reloads them on change until ctx is done. It returns nil if API authentication is
 // disabled.
 func (cfg *Serve) APIKeys(ctx context.Context, log *slog.Logger) (ring *keys.Keyring, err error) {
-	file := cfg.APIAccessFile
+	file := cfg.APIAuthFile
 	if file == "" {
 		return nil, nil
 	}
 	ring = &keys.Keyring{OnChange: func(removed, added []string) {
-		log.Info("API keys changed", "ended", removed, "new", added)
+		log.Info("API keys changed", "removed", removed, "added", added)
 		if cfg.Audit != nil {
-			cfg.Audit.Info("keys_changed", "ended", removed, "new", added)
+			cfg.Audit.Info("keys_changed", "removed", removed, "added", added)
 		}
 	}}
 	load := func() error {
@@ -58,7 +58,7 @@ func (cfg *Serve) APIKeys(ctx context.Context, log *slog.Logger) (ring *keys.Key
 		}
 	}
 	if err := watchFiles(ctx, log, load, remind, file); err != nil {
-		return nil, fmt.Errorf("--api-access-file %s: %w", file, err)
+		return nil, fmt.Errorf("--api-auth-file %s: %w", file, err)
 	}
 	return ring, nil
 }

@@ -18,7 +18,7 @@ func TestKeysFile_ReadableByAll_IsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		var log bytes.Buffer
-		cfg := Serve{APIAccessFile: file}
+		cfg := Serve{APIAuthFile: file}
 		if _, err := cfg.APIKeys(t.Context(), slog.New(slog.NewTextHandler(&log, nil))); err != nil {
 			t.Fatal(err)
 		}

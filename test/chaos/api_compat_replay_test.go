@@ -51,8 +51,8 @@ func replayRecording(t *testing.T, n *chaos.Node, conversation string) {
 			}
 			c.lines = bufio.NewReader(resp.Body)
 		default:
-			got := []byte(`{"event":"alive"}`) // keepalives can arrive at any time
-			for bytes.Contains(got, []byte(`"event":"alive"`)) {
+			got := []byte(`{"event":"keepalive"}`) // keepalives can arrive at any time
+			for bytes.Contains(got, []byte(`"event":"keepalive"`)) {
 				var err error
 				if got, err = c.lines.ReadBytes('\n'); err != nil && len(got) == 0 {
 					t.Fatalf("%s%v", text, err)

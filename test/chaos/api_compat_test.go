@@ -34,7 +34,7 @@ const (
 // The responses must match, except for times, tokens, IDs and newly added fields.
 //
 // The -update flag rewrites the recording for the next release. Recordings of past releases never change; see
-// docs/releases.md.
+// docs/internals/releasing.md.
 func TestRecordedConversations_EachRelease_ResponsesMatch(t *testing.T) {
 	t.Parallel()
 	if *update {
@@ -97,16 +97,16 @@ func exerciseAPI(t *testing.T, n *chaos.Node, r *recorder) {
 		must(err)
 		must(lock.Release(ctx))
 		must(<-waited)
-		lock, err = c.Lock(ctx, kind, client.LockOptions{Round: "monday", Next: 24 * time.Hour})
+		lock, err = c.Lock(ctx, kind, client.LockOptions{Round: "monday", NextRunIn: 24 * time.Hour})
 		must(err)
-		must(lock.ReleaseExit(ctx, 0))
+		must(lock.ReleaseWithExitCode(ctx, 0))
 		if _, err := other.Lock(ctx, kind, client.LockOptions{Round: "monday"}); !errors.Is(err, client.ErrRoundDone) {
 			t.Fatal(err)
 		}
-		lock, err = c.LockAll(ctx, []string{kind + ".a", kind + ".b"}, client.HoldOptions{})
+		lock, err = c.LockAll(ctx, []string{kind + ".a", kind + ".b"}, client.LeaseOptions{})
 		must(err)
 		must(lock.Release(ctx))
-		leads, err := c.Campaign(ctx, kind, "10.0.0.1:80", client.HoldOptions{})
+		leads, err := c.Campaign(ctx, kind, "10.0.0.1:80", client.LeaseOptions{})
 		must(err)
 		must(leads.SetValue(ctx, "10.0.0.2:80"))
 		_, err = other.GetElection(ctx, kind)

@@ -93,7 +93,7 @@ func curlHoldCommand(n *chaos.Node, path string, pairs ...string) string {
 
 // wantPrompt checks that at most one second passed between from and at. If the Raft term has changed, a longer delay
 // is only logged.
-func wantPrompt(t *testing.T, g *chaos.Group, term uint64, from, at time.Time, what string) {
+func wantPrompt(t *testing.T, g *chaos.Cluster, term uint64, from, at time.Time, what string) {
 	t.Helper()
 	const soon = time.Second
 	took := at.Sub(from)
@@ -107,7 +107,7 @@ func wantPrompt(t *testing.T, g *chaos.Group, term uint64, from, at time.Time, w
 }
 
 // highestTerm returns the highest Raft term reported by any running node.
-func highestTerm(g *chaos.Group) (highest uint64) {
+func highestTerm(g *chaos.Cluster) (highest uint64) {
 	for _, n := range g.Nodes {
 		if n.Answers() {
 			highest = max(highest, n.Get("/v1/cluster").Body.Term)
@@ -153,13 +153,13 @@ func TestHold_HolderKilled_GrantsNextWaiterImmediately(t *testing.T) {
 	}
 	past := g.Nodes[0].Get(path+"/history").Want(t, 200).Body
 	ends := map[string]int{}
-	for _, p := range past.Notable {
+	for _, p := range past.AbnormalEvents {
 		if p.Event == "disconnected" {
 			ends[p.Owner]++
 		}
 	}
-	if ends["curl"] != 3 || ends["script"] != 3 || ends["next"] != 6 || len(past.Notable) != 12 {
-		t.Errorf("release counts in history = %v, want each recorded as disconnected: %+v", ends, past.Notable)
+	if ends["curl"] != 3 || ends["script"] != 3 || ends["next"] != 6 || len(past.AbnormalEvents) != 12 {
+		t.Errorf("release counts in history = %v, want each recorded as disconnected: %+v", ends, past.AbnormalEvents)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestHold_ReaderScriptKilled_ReleasesAtNextFrame(t *testing.T) {
 	script := app.await("pid").Position
 	waiting := g.Nodes[1].Hold(path, "ttl", "60s").Begun(t)
 	waiting.Await(10*time.Second, "queued")
-	app.await("alive")
+	app.await("keepalive")
 	term, killed := highestTerm(g), time.Now()
 	if err := syscall.Kill(script, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -208,7 +208,7 @@ func TestHold_ApplicationPaused_KeepsLock(t *testing.T) {
 	wantHolder(t, other, "job", "curl", held.Token)
 	app.signal(syscall.SIGCONT)
 	woke := time.Now()
-	for f := app.await("alive"); f.At.Before(woke.Add(ttl)); f = app.await("alive") {
+	for f := app.await("keepalive"); f.At.Before(woke.Add(ttl)); f = app.await("keepalive") {
 	}
 	wantHolder(t, n, "job", "curl", held.Token)
 	// Killing the suspended holder releases the lock as usual.

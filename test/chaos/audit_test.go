@@ -50,7 +50,7 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 		}
 	}
 	write(keyEntry("intern", oldKey))
-	n := chaos.Plan(t, 1, "--api-access-file", keys, "--audit-log", file).Nodes[0]
+	n := chaos.Plan(t, 1, "--api-auth-file", keys, "--audit-log", file).Nodes[0]
 	n.Start()
 	n.AwaitReady()
 	// wantLines waits for lines that match the patterns, in order.
@@ -100,14 +100,14 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 	requestWithKey(t, n, oldKey, "POST", "/v1/locks/ops", "")
 	requestWithKey(t, n, newKey, "POST", "/v1/locks/job", "")
 	wantLines(file, `"granted",`+by+`"election":"job.x"`,
-		fmt.Sprintf(`"forced","node":"n1","uid":%d,"election":"job.x","owner":"n1","token":%d,"why":"%s"}`, os.Getuid(),
+		fmt.Sprintf(`"force_released","node":"n1","uid":%d,"election":"job.x","owner":"n1","token":%d,"message":"%s"}`, os.Getuid(),
 			held.Token, forceReason),
 		`"value_stored",`+by+`"lock":"job.v"`, `"value_deleted",`+by+`"lock":"job.v"`,
-		`"refused",`+by+`"call":"lock_acquire","name":"ops","code":"forbidden"`, `"refused","node":"n1","from":"127.0.0.1",.*"unauthenticated"`)
+		`"rejected",`+by+`"op":"lock_acquire","name":"ops","code":"forbidden"`, `"rejected","node":"n1","from":"127.0.0.1",.*"unauthenticated"`)
 
 	if err := os.Rename(file, file+".1"); err != nil {
 		t.Fatal(err)
 	}
 	write(keyEntry("job", newKey))
-	wantLines(file, `"keys_changed","node":"n1","ended":\["intern"\],"new":\["job"\]`)
+	wantLines(file, `"keys_changed","node":"n1","removed":\["intern"\],"added":\["job"\]`)
 }

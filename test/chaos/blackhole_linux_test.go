@@ -36,7 +36,7 @@ func blackhole(t *testing.T, c net.Conn) {
 	}
 }
 
-// awaitAlive reads the response to a hold request up to the first "alive" frame and returns that frame. sent is the
+// awaitAlive reads the response to a hold request up to the first "keepalive" frame and returns that frame. sent is the
 // time at which the request was sent.
 func awaitAlive(t *testing.T, c net.Conn, sent time.Time) (keepalive chaos.Frame) {
 	t.Helper()
@@ -44,7 +44,7 @@ func awaitAlive(t *testing.T, c net.Conn, sent time.Time) (keepalive chaos.Frame
 	if err != nil || resp.StatusCode != 200 {
 		t.Fatal(resp, err)
 	}
-	for lines := bufio.NewScanner(resp.Body); keepalive.Event != "alive" && lines.Scan(); {
+	for lines := bufio.NewScanner(resp.Body); keepalive.Event != "keepalive" && lines.Scan(); {
 		keepalive = chaos.Frame{Sent: sent}
 		if err := json.Unmarshal(lines.Bytes(), &keepalive); err != nil {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func TestHold_ClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadPeerTimeout, took)
 	}
 	history := other.Get("/v1/locks/job/history").Want(t, 200)
-	if past := history.Body.Notable; len(past) != 1 || past[0].Event != "expired" ||
+	if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "expired" ||
 		past[0].LastRenewedAgo.Duration() < ttl {
 		t.Errorf("a vanished client's hold must live out its TTL: %s", history)
 	}

@@ -43,12 +43,12 @@ type Body struct {
 	Holders  []api.Holder
 	Queue    []api.Waiter
 	Leader   *api.Leader
-	Locks    []api.Held
+	Locks    []api.HeldClaim
 
-	FreeIn          int64 `json:"free_in_ms"`
-	Leading         bool
-	Candidates      []api.Candidate
-	Events, Notable []api.Past
+	FreeIn                 int64 `json:"free_in_ms"`
+	Leading                bool
+	Candidates             []api.Candidate
+	Events, AbnormalEvents []api.HistoryEvent
 
 	ID         string
 	Term       uint64

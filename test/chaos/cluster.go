@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Group is a set of nodes that form, or are about to form, one Raft cluster. Its processes are killed when the test
+// Cluster is a set of nodes that form, or are about to form, one Raft cluster. Its processes are killed when the test
 // finishes.
-type Group struct {
+type Cluster struct {
 	Nodes     []*Node
 	Links     *Links // nil unless created by StartLinked or PlanLinked
 	t         testing.TB
@@ -21,14 +21,14 @@ type Group struct {
 
 // Start starts a cluster of size nodes named n1, n2 and so on, and passes the extra arguments to each. It returns
 // when all nodes are ready and a Raft leader has been elected.
-func Start(t testing.TB, size int, extra ...string) *Group {
+func Start(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
 	g := Plan(t, size, extra...)
 	g.start()
 	return g
 }
 
-func (g *Group) start() {
+func (g *Cluster) start() {
 	g.t.Helper()
 	for _, n := range g.Nodes {
 		n.Start()
@@ -37,7 +37,7 @@ func (g *Group) start() {
 }
 
 // Plan is like Start, but does not start any process.
-func Plan(t testing.TB, size int, extra ...string) *Group {
+func Plan(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
 	g := Empty(t)
 	g.plan(size, extra)
@@ -45,12 +45,12 @@ func Plan(t testing.TB, size int, extra ...string) *Group {
 }
 
 // plan adds size nodes and configures them to bootstrap a cluster.
-func (g *Group) plan(size int, extra []string) {
+func (g *Cluster) plan(size int, extra []string) {
 	g.t.Helper()
 	for i := range size {
 		g.Add("n" + strconv.Itoa(i+1))
 	}
-	args := append([]string{"--cluster-size", strconv.Itoa(size)}, extra...)
+	args := append([]string{"--bootstrap-expect", strconv.Itoa(size)}, extra...)
 	if size > 1 {
 		args = append(args, Join(g.Nodes...)...)
 	}
@@ -92,7 +92,7 @@ func Together[T any](t *testing.T, tests []T, name func(T) string, run func(*tes
 }
 
 // AwaitReady waits until every running, unpaused node is ready and one of them is the Raft leader.
-func (g *Group) AwaitReady() {
+func (g *Cluster) AwaitReady() {
 	g.t.Helper()
 	for _, n := range g.Nodes {
 		if n.Answers() {
@@ -115,7 +115,7 @@ func (n *Node) AwaitReady() {
 
 // Leader waits for a Raft leader and returns it. If several running nodes claim to be the leader, it returns the one
 // with the highest term.
-func (g *Group) Leader() *Node {
+func (g *Cluster) Leader() *Node {
 	g.t.Helper()
 	var leader *Node
 	Until(g.t, leaderTimeout, "a Raft leader", func() error {
@@ -139,7 +139,7 @@ func (g *Group) Leader() *Node {
 }
 
 // Others returns all nodes except the given ones.
-func (g *Group) Others(except ...*Node) []*Node {
+func (g *Cluster) Others(except ...*Node) []*Node {
 	var others []*Node
 next:
 	for _, n := range g.Nodes {

@@ -50,7 +50,7 @@ func (n *Node) run(args []string) Ran {
 
 // Beside runs another program in the background until the test finishes. It returns the path of the file that
 // receives the program's output.
-func (g *Group) Beside(path string, args ...string) (log string) {
+func (g *Cluster) Beside(path string, args ...string) (log string) {
 	g.t.Helper()
 	log = filepath.Join(g.root, filepath.Base(path)+".log")
 	p, err := launch(path, log, nil, args)

@@ -1,7 +1,7 @@
 // Package chaos is a test harness that runs real sidelock processes and injects faults while clients use them. It can
 // kill, pause, restart and partition nodes.
 //
-// A test package calls [Main] from TestMain to build the program once. [Start] then starts a cluster ([Group]) on
+// A test package calls [Main] from TestMain to build the program once. [Start] then starts a cluster ([Cluster]) on
 // loopback. Each [Node] can be killed, paused, resumed and restarted, and has methods that send it HTTP requests.
 // [StartLinked] puts a proxy on every link between nodes, so that a test can cut, delay or reset it (see [Links]).
 // [StartWire] puts a similar proxy between clients and a node's API. [Node.Hold] and [Node.Events] open a [Stream],
@@ -15,11 +15,11 @@
 //     force_release, long_poll.
 //   - Sequences of faults: fifo (queue order) and events (event delivery).
 //   - Adding, removing, moving and replacing members: membership_*.
-//   - The transcripts in docs/api.md: docs, transcript.
+//   - The transcripts in docs/guides/http-api.md: docs, transcript.
 //   - Compatibility with the clients of each release: api_compat, api_compat_replay.
 //   - Randomized fault injection: random_faults, worker, history. The -chaos flag sets the duration.
 //   - Locks and values under random faults, checked with Porcupine: linearizability. It also honors -chaos.
-//   - The measurements in docs/decide.md and docs/comparison.md: tables.
+//   - The measurements in docs/operations/planning.md and docs/concepts/comparison.md: tables.
 //   - Disks that fail, fill up or hang (disk), and commands that are killed at each write (crash_points). Both
 //     require strace.
 package chaos

@@ -10,7 +10,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-const apiPage = "docs/api.md"
+const apiPage = "docs/guides/http-api.md"
 
 // minCommandsByPage lists the pages whose transcripts are run, with the minimum number of commands expected on each.
 var minCommandsByPage = map[string]int{apiPage: 30}

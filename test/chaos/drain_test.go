@@ -62,7 +62,7 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 func TestDrain_BeforeBootstrap_ExitsImmediately(t *testing.T) {
 	t.Parallel()
 	n := chaos.Plan(t, 1).Nodes[0]
-	n.Start("--cluster-size", "3", "--join", n.Peer, "--drain-timeout", "5m", "--ephemeral")
+	n.Start("--bootstrap-expect", "3", "--join", n.Peer, "--drain-timeout", "5m", "--ephemeral")
 	chaos.Until(t, 10*time.Second, "it to wait for the others", func() error {
 		if log := n.Log(); !strings.Contains(log, "1 of 3 nodes found") {
 			return fmt.Errorf("%s", log)

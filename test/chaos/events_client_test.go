@@ -66,12 +66,12 @@ func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
 		return l.Token()
 	}
 	want := func(i int, token uint64) {
-		for _, what := range []string{"granted", "released", "freed"} {
+		for _, what := range []string{"granted", "released", "available"} {
 			e := next()
 			if e.Event == "state" {
 				t.Fatalf("a new state, though all is remembered: %+v", e)
 			}
-			if what == "freed" && e.Event != what {
+			if what == "available" && e.Event != what {
 				return
 			}
 			if e.Event != what || e.Name != fmt.Sprint("seen-", i) || *e.Token != token {

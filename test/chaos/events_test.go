@@ -14,7 +14,7 @@ import (
 )
 
 // startLockLoad starts clients that contend for locks and either release them or let them expire, until ctx is done.
-func startLockLoad(ctx context.Context, g *chaos.Group, clients int) (wait func()) {
+func startLockLoad(ctx context.Context, g *chaos.Cluster, clients int) (wait func()) {
 	var wg sync.WaitGroup
 	for i := range clients {
 		rng := mathrand.New(mathrand.NewPCG(uint64(i), 7))
@@ -48,7 +48,7 @@ func startWatchers(ctx context.Context, watchers []*watcher) (wait func()) {
 }
 
 // awaitMarkerEvent acquires the lock named mark and waits until every watcher has seen the resulting event.
-func awaitMarkerEvent(t *testing.T, g *chaos.Group, watchers []*watcher, mark string) {
+func awaitMarkerEvent(t *testing.T, g *chaos.Cluster, watchers []*watcher, mark string) {
 	t.Helper()
 	var seen []<-chan struct{}
 	for _, w := range watchers {
@@ -129,7 +129,7 @@ func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
 	if len(c.sorted) < 100 || whole == 0 {
 		t.Error("the test has seen too little")
 	}
-	for _, kind := range []string{"granted", "released", "expired", "queued", "left"} {
+	for _, kind := range []string{"granted", "released", "expired", "queued", "dequeued"} {
 		if kinds[kind] == 0 {
 			t.Errorf("nothing was %s", kind)
 		}

@@ -23,7 +23,7 @@ const fifoLockPath = "/v1/locks/line"
 // its behavior. If its sidecar fails, it retries on another with the same lease.
 type fifoWaiter struct {
 	t              *testing.T
-	cluster        *chaos.Group
+	cluster        *chaos.Cluster
 	owner          string
 	lease          string
 	nodeIndex      int // the node that it currently uses
@@ -264,7 +264,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 }
 
 // forceFailovers isolates, kills and pauses the current Raft leader, in that order.
-func forceFailovers(ctx context.Context, g *chaos.Group) {
+func forceFailovers(ctx context.Context, g *chaos.Cluster) {
 	for _, fault := range []func(*chaos.Node){
 		func(n *chaos.Node) {
 			g.Links.Isolate(n.Name)
@@ -310,7 +310,7 @@ func replayQueueEvents(t *testing.T, events []chaos.Frame) *queueHistory {
 		switch e.Event {
 		case "queued":
 			queue = append(queue, e.Owner)
-		case "left":
+		case "dequeued":
 			at := slices.Index(queue, e.Owner)
 			if at < 0 {
 				t.Fatalf("left the queue without being queued: %s", e)

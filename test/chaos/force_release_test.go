@@ -22,16 +22,16 @@ func holderPath(path string, token uint64) string { return fmt.Sprintf("%s/holde
 
 // forceRelease force-releases a grant through the node's admin socket.
 func forceRelease(n *chaos.Node, path string, token uint64, pairs ...string) chaos.Answer {
-	return n.Admin("DELETE", holderPath(path, token), append([]string{"reason", forceReason}, pairs...)...)
+	return n.Admin("DELETE", holderPath(path, token), append([]string{"message", forceReason}, pairs...)...)
 }
 
 // wantForceReleased checks that the resource's history records the forced release.
 func wantForceReleased(t *testing.T, n *chaos.Node, path, owner string, token uint64) {
 	t.Helper()
 	history := n.Get(path+"/history").Want(t, 200)
-	for _, list := range [][]api.Past{history.Body.Events, history.Body.Notable} {
-		if !slices.ContainsFunc(list, func(p api.Past) bool {
-			return p.Event == "forced" && p.Owner == owner && p.Token == token && p.Why == forceReason
+	for _, list := range [][]api.HistoryEvent{history.Body.Events, history.Body.AbnormalEvents} {
+		if !slices.ContainsFunc(list, func(p api.HistoryEvent) bool {
+			return p.Event == "force_released" && p.Owner == owner && p.Token == token && p.Message == forceReason
 		}) {
 			t.Errorf("no forced release of %s with token %d: %s", owner, token, history)
 		}
@@ -51,14 +51,14 @@ func TestForceRelease_RequiresAdminAndCurrentToken(t *testing.T) {
 	for _, path := range []string{"/v1/locks/job", "/v1/elections/chief"} {
 		held := n.Post(path, "ttl", "5m", "owner", "me").Want(t, 201).Body
 		for _, n := range g.Nodes {
-			n.Delete(holderPath(path, held.Token), "reason", forceReason).Want(t, 403, "forbidden")
-			n.Delete(holderPath(path, held.Token), "reason", forceReason, "immediate", "true").Want(t, 403, "forbidden")
+			n.Delete(holderPath(path, held.Token), "message", forceReason).Want(t, 403, "forbidden")
+			n.Delete(holderPath(path, held.Token), "message", forceReason, "immediate", "true").Want(t, 403, "forbidden")
 			forceRelease(n, path, held.Token+1).Want(t, 412, "stale_token")
 			forceRelease(n, path, held.Token-1, "immediate", "true").Want(t, 412, "stale_token")
 		}
 		other.Put(path, "lease", held.Lease).Want(t, 200)
-		if past := other.Get(path+"/history").Want(t, 200).Body; len(past.Notable) > 0 {
-			t.Errorf("rejected request was recorded in the history: %+v", past.Notable)
+		if past := other.Get(path+"/history").Want(t, 200).Body; len(past.AbnormalEvents) > 0 {
+			t.Errorf("rejected request was recorded in the history: %+v", past.AbnormalEvents)
 		}
 		forceRelease(other, path, held.Token, "immediate", "true").Want(t, 200)
 		n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
@@ -84,21 +84,21 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 		held := hold.Await(10*time.Second, word)
 		waiting := other.Hold(path, "ttl", "60s", "owner", "new").Begun(t)
 		waiting.Await(10*time.Second, "queued", "standby")
-		_, before := hold.AwaitAll(10*time.Second, "alive")
+		_, before := hold.AwaitAll(10*time.Second, "keepalive")
 		forced := forceRelease(third, path, held.Token).Want(t, 200)
 		if forced.Body.FreeIn <= 0 || forced.Body.FreeIn > ttl.Milliseconds() || forced.Body.Owner != "old" ||
 			forced.Body.Token != held.Token {
 			t.Errorf("%s", forced)
 		}
 		lost, more := hold.AwaitAll(10*time.Second, "lost")
-		if lost.Reason != "forced" || lost.Why != forceReason {
+		if lost.Reason != "force_released" || lost.Message != forceReason {
 			t.Errorf("%s: got %s, want a forced release with its reason", path, lost)
 		}
 		wantPrompt(t, g, highestTerm(g), forced.Sent, lost.At, "the word to a holder that was forced out")
 		_, err := hold.Ended(10 * time.Second)
 		chaos.WantEOF(t, err)
 		if path == "/v1/elections/chief" {
-			n.Get("/health/leader/chief").Want(t, 503, "not_leading")
+			n.Get("/health/leader/chief").Want(t, 503, "not_leader")
 		}
 		wantForceReleased(t, third, path, "old", held.Token)
 

@@ -52,7 +52,7 @@ func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from t
 	yes, no := 0, 0
 	for _, a := range h.responses {
 		switch {
-		case a.Status == http.StatusServiceUnavailable && a.Body.Code == "not_leading":
+		case a.Status == http.StatusServiceUnavailable && a.Body.Code == "not_leader":
 			no++
 		case a.Status != http.StatusOK:
 			t.Errorf("%s", a)
@@ -73,7 +73,7 @@ func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from t
 // deadlines, even though the cluster cannot reach the sidecar.
 func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, startThreeLinkedNodes, func(t *testing.T, g *chaos.Group, cut *chaos.Node) {
+	forEachRaftRole(t, startThreeLinkedNodes, func(t *testing.T, g *chaos.Cluster, cut *chaos.Node) {
 		const ttl = 3 * time.Second
 		other, third := g.Others(cut)[0], g.Others(cut)[1]
 		hold := cut.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(1)).Begun(t)
@@ -84,8 +84,8 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 		waiting.Await(10*time.Second, "queued")
 		standby.Await(10*time.Second, "standby")
 		healthy, healthyToo := pollLeaderHealth(t, cut, "chief"), pollLeaderHealth(t, cut, "deputy")
-		hold.Await(10*time.Second, "alive") // wait for an acknowledged renewal
-		lead.Await(10*time.Second, "alive")
+		hold.Await(10*time.Second, "keepalive") // wait for an acknowledged renewal
+		lead.Await(10*time.Second, "keepalive")
 		// Add an election whose leader uses plain requests instead of a stream.
 		requests := cut.Post("/v1/elections/deputy", "ttl", ttl.String(), "owner", "old").Want(t, 201).Body
 		standbyToo := third.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").Begun(t)
@@ -123,7 +123,7 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 			}
 			return nil
 		})
-		cut.Get("/health/leader/chief").Want(t, 503, "not_leading")
+		cut.Get("/health/leader/chief").Want(t, 503, "not_leader")
 		wantHolder(t, cut, "job", "new", next.Token)
 	})
 }
@@ -156,7 +156,7 @@ func wantJeopardyThenLost(t *testing.T, what string, frames []chaos.Frame, grant
 // to others. Its first frame after resuming must be "lost".
 func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Group, paused *chaos.Node) {
+	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Cluster, paused *chaos.Node) {
 		const ttl = 1500 * time.Millisecond
 		other := g.Others(paused)[0]
 		hold := paused.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old").Begun(t)
@@ -195,12 +195,12 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 			}
 		}
 		for _, a := range asked {
-			(<-a).Want(t, 503, "not_leading")
+			(<-a).Want(t, 503, "not_leader")
 		}
 		// The hold with the long TTL survives.
 		for {
-			f := long.Await(20*time.Second, "alive", "jeopardy", "lost")
-			if f.Event != "alive" {
+			f := long.Await(20*time.Second, "keepalive", "jeopardy", "lost")
+			if f.Event != "keepalive" {
 				t.Fatalf("a hold of ten minutes after a pause of seconds: %s", f)
 			}
 			if f.ValidFor > 9*60_000 {

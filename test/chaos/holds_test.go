@@ -11,14 +11,14 @@ import (
 )
 
 // nodesByRaftRole returns the Raft leader and one follower. The guarantees must hold whichever of them fails.
-func nodesByRaftRole(g *chaos.Group) map[string]*chaos.Node {
+func nodesByRaftRole(g *chaos.Cluster) map[string]*chaos.Node {
 	leader := g.Leader()
 	return map[string]*chaos.Node{"Raft leader": leader, "follower": g.Others(leader)[0]}
 }
 
 // forEachRaftRole runs test once per role, each time on a new cluster. By default it tests only the Raft leader;
 // -long adds a follower.
-func forEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Group, test func(*testing.T, *chaos.Group, *chaos.Node)) {
+func forEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Cluster, test func(*testing.T, *chaos.Cluster, *chaos.Node)) {
 	t.Helper()
 	roleNames := []string{"Raft leader"}
 	if *long {
@@ -33,9 +33,9 @@ func forEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Group, test fun
 	}
 }
 
-func startThreeNodes(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3) }
+func startThreeNodes(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.Start(t, 3) }
 
-func startThreeLinkedNodes(t testing.TB) *chaos.Group { t.Helper(); return chaos.StartLinked(t, 3) }
+func startThreeLinkedNodes(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.StartLinked(t, 3) }
 
 // maxExpiryDelay is how long after its TTL a lease may expire if the Raft leader also fails. It covers the guaranteed
 // 1 s, the time without a leader, and a busy machine.
@@ -73,7 +73,7 @@ func lastDeadline(frames []chaos.Frame) (last time.Time) {
 // still be holding it. The other releases, which frees its lock immediately.
 func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Group, lost *chaos.Node) {
+	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Cluster, lost *chaos.Node) {
 		const ttl = 3 * time.Second
 		other, third := g.Others(lost)[0], g.Others(lost)[1]
 		type place struct {
@@ -160,8 +160,8 @@ func TestDrain_QuorumLost_Exits(t *testing.T) {
 // TestDrain_OpenHolds_AreNotReleased gracefully stops a sidecar while a client holds a lock through it.
 func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 	t.Parallel()
-	start := func(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "2s") }
-	forEachRaftRole(t, start, func(t *testing.T, g *chaos.Group, stops *chaos.Node) {
+	start := func(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "2s") }
+	forEachRaftRole(t, start, func(t *testing.T, g *chaos.Cluster, stops *chaos.Node) {
 		const ttl = 8 * time.Second
 		path, lease := "/v1/locks/job", testLeaseID(1)
 		other, third := g.Others(stops)[0], g.Others(stops)[1]

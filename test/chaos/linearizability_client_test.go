@@ -84,7 +84,7 @@ func (v *lockView) update(name string, req linearizability.Request, resp lineari
 			v.lease = "" // further renewals would keep the lease from expiring
 		}
 	case linearizability.Get, linearizability.Put, linearizability.Delete:
-		if resp.Code != api.StaleToken {
+		if resp.Code != api.CodeStaleToken {
 			v.version = resp.Version
 		}
 	}
@@ -171,7 +171,7 @@ func (c *modelClient) send(name string, req linearizability.Request) chaos.Answe
 		return c.node.Ask(ctx, http.MethodDelete, lock, "lease", req.Lease)
 	case linearizability.ForceRelease:
 		return c.node.Admin(http.MethodDelete, fmt.Sprintf("%s/holders/%d", lock, req.Token),
-			"reason", "test", "immediate", fmt.Sprint(req.Immediate))
+			"message", "test", "immediate", fmt.Sprint(req.Immediate))
 	case linearizability.Get:
 		return c.node.Ask(ctx, http.MethodGet, value)
 	}
@@ -199,7 +199,7 @@ func (c *modelClient) parseResponse(a chaos.Answer) linearizability.Response {
 	resp := linearizability.Response{Code: a.Body.Code, Token: a.Body.Token, Version: body.Version,
 		Data: strings.Clone(strings.TrimSuffix(a.Body.Value, valuePadding))} // the clone does not retain the padding
 	if holders := a.Body.Holders; len(holders) > 0 {
-		resp.Token, resp.Forced = holders[0].Token, holders[0].Ended != ""
+		resp.Token, resp.Forced = holders[0].Token, holders[0].EndReason != ""
 	}
 	return resp
 }

@@ -95,7 +95,7 @@ func (l *Links) gate(from, to string) *gate {
 }
 
 // StartLinked is like Start, but routes peer traffic through [Links] so that the test can inject network faults.
-func StartLinked(t testing.TB, size int, extra ...string) *Group {
+func StartLinked(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
 	g := PlanLinked(t, size, extra...)
 	g.start()
@@ -103,7 +103,7 @@ func StartLinked(t testing.TB, size int, extra ...string) *Group {
 }
 
 // PlanLinked is like StartLinked, but does not start any process.
-func PlanLinked(t testing.TB, size int, extra ...string) *Group {
+func PlanLinked(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
 	g := Empty(t)
 	g.Links = &Links{gates: map[link]*gate{}}

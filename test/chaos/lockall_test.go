@@ -24,7 +24,7 @@ func TestLockAll_PipelinedWaitTimesOut_KeepsWaiting(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 80*time.Second)
 	defer cancel()
 	lock := func(names ...string) *client.Lock {
-		l, err := c.LockAll(ctx, names, client.HoldOptions{})
+		l, err := c.LockAll(ctx, names, client.LeaseOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

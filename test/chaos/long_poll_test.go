@@ -71,7 +71,7 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 		for _, other := range g.Others(n) {
 			// A sidecar that renewed for the previous leader learns of the resignation when its replica applies it.
 			chaos.Until(t, 5*time.Second, other.Name+" to say that none of its candidates leads", func() error {
-				if a := other.Get("/health/leader/chief"); a.Status != 503 || a.Body.Code != "not_leading" {
+				if a := other.Get("/health/leader/chief"); a.Status != 503 || a.Body.Code != "not_leader" {
 					return fmt.Errorf("%s", a)
 				}
 				return nil
@@ -107,7 +107,7 @@ type longPollResult struct {
 	err    error
 }
 
-func followByIndex(ctx context.Context, g *chaos.Group, path string, first int, last string) (p longPollResult) {
+func followByIndex(ctx context.Context, g *chaos.Cluster, path string, first int, last string) (p longPollResult) {
 	index := uint64(0)
 	for i := first; ctx.Err() == nil; i++ {
 		a := g.Nodes[i%len(g.Nodes)].Ask(ctx, "GET", path, "index", fmt.Sprint(index), "wait", "20s")

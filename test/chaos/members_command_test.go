@@ -14,7 +14,7 @@ import (
 // TestCLI_MembersAndRemove_ManageRealCluster runs the members and remove commands against a real cluster.
 func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 	t.Parallel()
-	g := chaos.Start(t, 3, "--spares", "0", "--zone", "here")
+	g := chaos.Start(t, 3, "--non-voters", "0", "--zone", "here")
 	leader := g.Leader()
 	stays, lost := g.Others(leader)[0], g.Others(leader)[1]
 	want := func(r chaos.Ran, code int, says ...string) {
@@ -38,13 +38,13 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 		}
 		return nil
 	})
-	want(remove(leader.Name), 1, "no_majority_left", "nothing was done")
+	want(remove(leader.Name), 1, "would_lose_quorum", "nothing was done")
 	want(remove(lost.Name), 0, lost.Name+" (", "was removed from the cluster")
 	want(remove(lost.Name), 1, "nothing was done") // the node may learn of the removal slightly later
-	want(remove(leader.Name), 0, "If still running, it is now an agent")
+	want(remove(leader.Name), 0, "If still running, it is now a proxy")
 	want(remove(stays.Name), 1, "last_voter")
 	chaos.Until(t, 20*time.Second, stays.Name+" to lead alone", func() error {
-		if r := stays.Roles(); fmt.Sprint(r.Voters) != fmt.Sprint([]string{stays.Name}) || len(r.Agents) != 1 {
+		if r := stays.Roles(); fmt.Sprint(r.Voters) != fmt.Sprint([]string{stays.Name}) || len(r.Proxies) != 1 {
 			return fmt.Errorf("%s", r)
 		}
 		return nil

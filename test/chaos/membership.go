@@ -17,18 +17,18 @@ import (
 var defaultDrainArgs = []string{"--drain-timeout", "10s"}
 
 // Empty returns a cluster with no nodes, for tests that add them one by one.
-func Empty(t testing.TB) *Group {
+func Empty(t testing.TB) *Cluster {
 	t.Helper()
 	if Binary() == "" {
 		t.Fatal("the package needs a TestMain that calls chaos.Main")
 	}
-	return &Group{t: t, root: ShortDir(t)}
+	return &Cluster{t: t, root: ShortDir(t)}
 }
 
 // cleanup kills the cluster's remaining processes and prints their logs if the test has failed. Add registers it
 // after the node's proxy, so it runs before the proxy is closed. This keeps errors caused by closing the proxy out of
 // the logs.
-func (g *Group) cleanup() {
+func (g *Cluster) cleanup() {
 	for _, n := range g.Nodes {
 		n.cleanup()
 	}
@@ -42,7 +42,7 @@ func (g *Group) cleanup() {
 
 // Add creates a node with its own data directory and addresses, but does not start it. args determine which cluster
 // it joins. Several nodes may have the same name, as when one replaces another.
-func (g *Group) Add(name string, args ...string) *Node {
+func (g *Cluster) Add(name string, args ...string) *Node {
 	g.t.Helper()
 	dirName := fmt.Sprint(name, "-", len(g.Nodes))
 	n := &Node{Name: name, t: g.t, args: slices.Concat(defaultDrainArgs, args),
@@ -133,7 +133,7 @@ func copyFiles(from, to string) error {
 // Moved replaces the stopped node n with a node that has the same name, data and arguments but new addresses, and
 // returns the replacement without starting it. The replacement has no proxy, even if the cluster uses Links. Do not
 // start n again.
-func (g *Group) Moved(n *Node) *Node {
+func (g *Cluster) Moved(n *Node) *Node {
 	g.t.Helper()
 	n.wantStopped()
 	moved := &Node{Name: n.Name, Dir: n.Dir, Program: n.Program, t: n.t, args: n.args, log: n.log, process: n.lastProcess()}
@@ -144,14 +144,14 @@ func (g *Group) Moved(n *Node) *Node {
 
 // Roles holds the sorted names of a cluster's nodes by role, as seen by one node.
 type Roles struct {
-	Voters, Spares, Agents []string
-	Ill                    []string // unhealthy nodes
-	Tolerance              int
+	Voters, NonVoters, Proxies []string
+	Ill                        []string // unhealthy nodes
+	Tolerance                  int
 }
 
 func (r Roles) String() string {
-	return fmt.Sprintf("voters %v, spares %v, agents %v, not healthy %v; survives %d more failures", r.Voters, r.Spares,
-		r.Agents, r.Ill, r.Tolerance)
+	return fmt.Sprintf("voters %v, non-voters %v, proxies %v, not healthy %v; survives %d more failures", r.Voters, r.NonVoters,
+		r.Proxies, r.Ill, r.Tolerance)
 }
 
 // Roles returns the roles as the node sees them, or the zero Roles if the node does not respond.
@@ -163,16 +163,16 @@ func (n *Node) Roles() (r Roles) {
 		switch m.Role {
 		case "voter":
 			r.Voters = append(r.Voters, m.Name)
-		case "spare":
-			r.Spares = append(r.Spares, m.Name)
-		case "agent":
-			r.Agents = append(r.Agents, m.Name)
+		case "non-voter":
+			r.NonVoters = append(r.NonVoters, m.Name)
+		case "proxy":
+			r.Proxies = append(r.Proxies, m.Name)
 		}
 		if !m.Healthy {
 			r.Ill = append(r.Ill, m.Name)
 		}
 	}
-	for _, names := range [][]string{r.Voters, r.Spares, r.Agents, r.Ill} {
+	for _, names := range [][]string{r.Voters, r.NonVoters, r.Proxies, r.Ill} {
 		slices.Sort(names)
 	}
 	return r

@@ -115,9 +115,9 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 	})
 }
 
-func (s untrustedNode) wantRejected(t *testing.T, g *chaos.Group, ours []*chaos.Node) {
+func (s untrustedNode) wantRejected(t *testing.T, g *chaos.Cluster, ours []*chaos.Node) {
 	t.Helper()
-	n := g.Add("stranger", slices.Concat(chaos.Join(ours...), []string{"--cluster-size", "4"}, s.args)...)
+	n := g.Add("stranger", slices.Concat(chaos.Join(ours...), []string{"--bootstrap-expect", "4"}, s.args)...)
 	n.Start()
 	for _, text := range s.ownLog {
 		awaitLog(t, n, text)

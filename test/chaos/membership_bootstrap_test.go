@@ -52,7 +52,7 @@ func (f bootstrapScenario) run(t *testing.T, seed uint64) {
 	for _, name := range chaos.Numbered("n", f.nodes) {
 		own := newPeerFile(t)
 		lists = append(lists, own)
-		g.Add(name, "--cluster-size", fmt.Sprint(f.size), "--join", "file:"+own.path)
+		g.Add(name, "--bootstrap-expect", fmt.Sprint(f.size), "--join", "file:"+own.path)
 	}
 	known := f.initialPeers(rng)
 	write := func(i int) {
@@ -123,7 +123,7 @@ func (f bootstrapScenario) initialPeers(rng *mathrand.Rand) [][]int {
 
 // checkSingleCluster polls the cluster ID of all running nodes for the given duration, and fails the test if more
 // than one ID has ever been seen.
-func (f bootstrapScenario) checkSingleCluster(t *testing.T, g *chaos.Group, seen map[string]bool, duration time.Duration) {
+func (f bootstrapScenario) checkSingleCluster(t *testing.T, g *chaos.Cluster, seen map[string]bool, duration time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(duration); ; {
 		for _, n := range runningNodes(g) {

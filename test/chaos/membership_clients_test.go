@@ -143,7 +143,7 @@ func (k *durabilityClient) run(ctx context.Context) {
 
 // checkDurableLocks verifies every acknowledged grant and release of the durability clients, reading through the
 // running nodes in turn. It returns the number of locks checked.
-func (tr *traffic) checkDurableLocks(g *chaos.Group) (count int) {
+func (tr *traffic) checkDurableLocks(g *chaos.Cluster) (count int) {
 	tr.t.Helper()
 	nodes := runningNodes(g)
 	for _, k := range tr.durabilityClients {
@@ -167,7 +167,7 @@ func (tr *traffic) checkDurableLocks(g *chaos.Group) (count int) {
 }
 
 // checkSteady checks that s still holds its lock by renewing it once more.
-func (tr *traffic) checkSteady(g *chaos.Group, s *steadyHolder) {
+func (tr *traffic) checkSteady(g *chaos.Cluster, s *steadyHolder) {
 	tr.t.Helper()
 	nodes := runningNodes(g)
 	a := nodes[s.id%len(nodes)].Put(s.path, "lease", s.lease)
@@ -177,7 +177,7 @@ func (tr *traffic) checkSteady(g *chaos.Group, s *steadyHolder) {
 }
 
 // runningNodes returns the nodes that have a live process.
-func runningNodes(g *chaos.Group) (nodes []*chaos.Node) {
+func runningNodes(g *chaos.Cluster) (nodes []*chaos.Node) {
 	for _, n := range g.Nodes {
 		if n.Running() {
 			nodes = append(nodes, n)

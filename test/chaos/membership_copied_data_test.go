@@ -41,15 +41,15 @@ func wantDataDirRejected(t *testing.T, n *chaos.Node, reason string) {
 // duplicate must not count against it.
 func TestMembership_DuplicateNode_IsRejected(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, func(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "1s") },
-		func(t *testing.T, g *chaos.Group, original *chaos.Node) {
+	forEachRaftRole(t, func(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "1s") },
+		func(t *testing.T, g *chaos.Cluster, original *chaos.Node) {
 			all := slices.Clone(g.Nodes)
 			tr := startTraffic(t, all...)
 			for _, n := range all {
 				tr.addStreamHolder(n)
 			}
 			tr.addRenewingHolder()
-			duplicate := g.Add(original.Name, append(chaos.Join(all...), "--cluster-size", "3")...)
+			duplicate := g.Add(original.Name, append(chaos.Join(all...), "--bootstrap-expect", "3")...)
 			original.Pause()
 			original.CopyTo(duplicate.Dir)
 			original.Resume()
@@ -116,7 +116,7 @@ func TestMembership_RolledBackDataDir_IsRejected(t *testing.T) {
 			n.Kill()
 		}
 		tr.awaitService(t, convergeTimeout)
-		back := g.Add(n.Name, append(chaos.Join(g.Nodes[:3]...), "--cluster-size", "3")...)
+		back := g.Add(n.Name, append(chaos.Join(g.Nodes[:3]...), "--bootstrap-expect", "3")...)
 		chaos.CopyFiles(t, backup, back.Dir)
 		back.Start()
 		wantDataDirRejected(t, back, "rolled back")

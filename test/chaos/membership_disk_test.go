@@ -15,14 +15,14 @@ func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
 	t.Parallel()
 	size, full, kinds := 3, roleCounts{voters: 3}, []string{"leader"}
 	if *long {
-		size, full, kinds = 5, roleCounts{3, 2, 0}, []string{"leader", "voter", "spare", "leader"}
+		size, full, kinds = 5, roleCounts{3, 2, 0}, []string{"leader", "voter", "non-voter", "leader"}
 	}
 	g := chaos.Empty(t)
 	for _, name := range chaos.Numbered("n", size) {
 		g.Add(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--cluster-size", "3", "--drain-timeout", "1s")...)
+		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()

@@ -13,7 +13,7 @@ import (
 func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
-	first := g.Add("n1", "--cluster-size", "1", "--voters", "5", "--drain-timeout", "1s")
+	first := g.Add("n1", "--bootstrap-expect", "1", "--voters", "5", "--drain-timeout", "1s")
 	first.Start()
 	first.AwaitReady()
 	tr := startTraffic(t, first)
@@ -21,7 +21,7 @@ func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	tr.addRenewingHolder()
 	tr.awaitService(t, convergeTimeout)
 
-	joins := append([]string{"--cluster-size", "1", "--cluster-state", "existing", "--voters", "5", "--drain-timeout",
+	joins := append([]string{"--bootstrap-expect", "1", "--cluster-state", "existing", "--voters", "5", "--drain-timeout",
 		"1s", "--ephemeral"}, chaos.Join(first)...)
 	add := func(names ...string) {
 		t.Helper()

@@ -20,7 +20,7 @@ func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
 	list := newPeerFile(t)
-	args := []string{"--cluster-size", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
+	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
 	for _, name := range chaos.Numbered("old-", 3) {
 		g.Add(name, args...)
 	}
@@ -72,7 +72,7 @@ func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 		g.Add(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--cluster-size", "3", "--ephemeral", "--drain-timeout", "1s")...)
+		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--ephemeral", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -118,7 +118,7 @@ func TestMembership_DuplicateName_IsRejected(t *testing.T) {
 		if !leads {
 			first = withoutNode(all, first)[0]
 		}
-		second := g.Add(first.Name, append(chaos.Join(all...), "--cluster-size", "3")...)
+		second := g.Add(first.Name, append(chaos.Join(all...), "--bootstrap-expect", "3")...)
 		second.Start()
 		awaitLog(t, second, "is in use by node")
 		second.Get("/readyz").Want(t, 503, "not_ready")

@@ -32,7 +32,7 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 		g.Add(name)
 	}
 	founders := g.Nodes
-	args := append(chaos.Join(founders...), "--cluster-size", "3", "--drain-timeout", "1s")
+	args := append(chaos.Join(founders...), "--bootstrap-expect", "3", "--drain-timeout", "1s")
 	for _, n := range founders {
 		n.Tell(args...)
 		n.Start()
@@ -56,7 +56,7 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 		t.Errorf("%d sidecars took %s to join", more, joined)
 	}
 	g.AwaitReady()
-	proxies := nodesWithRole(t, g, g.Leader(), "agent")
+	proxies := nodesWithRole(t, g, g.Leader(), "proxy")
 	used := checkResourceUsage(t, g, proxies)
 	tr.pool.set(g.Nodes...)
 	atAgents := []*steadyHolder{tr.addStreamHolder(proxies[0]), tr.addStreamHolder(proxies[1])}
@@ -64,7 +64,7 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 	tr.awaitService(t, convergeTimeout)
 	for _, s := range atAgents {
 		if s.reconnects > 0 {
-			t.Errorf("%s was held at an agent that kept running, but its stream closed", s.path)
+			t.Errorf("%s was held at a proxy that kept running, but its stream closed", s.path)
 		}
 	}
 	tr.pool.set(founders...)
@@ -83,7 +83,7 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 
 // checkResourceUsage measures the nodes' resource usage for a few seconds while the proxies are idle, checks it
 // against the limits, and returns a summary.
-func checkResourceUsage(t *testing.T, g *chaos.Group, proxies []*chaos.Node) string {
+func checkResourceUsage(t *testing.T, g *chaos.Cluster, proxies []*chaos.Node) string {
 	t.Helper()
 	leader := g.Leader()
 	cpu := func(nodes ...*chaos.Node) (all time.Duration) {
@@ -103,7 +103,7 @@ func checkResourceUsage(t *testing.T, g *chaos.Group, proxies []*chaos.Node) str
 		files, memory = max(files, u.Files), max(memory, u.Memory)
 	}
 	used := fmt.Sprintf(
-		"an idle agent takes %.1f %% of a processor, the Raft leader under load %.0f %%; at most %d open files and %d MiB each",
+		"an idle proxy takes %.1f %% of a processor, the Raft leader under load %.0f %%; at most %d open files and %d MiB each",
 		100*agent, 100*lead, files, memory>>20)
 	if most := baseOpenFiles + openFilesPerNode*len(g.Nodes); agent > maxIdleProxyCPU || files > most {
 		t.Errorf("%s; want at most %.0f %% and %d files", used, 100*maxIdleProxyCPU, most)

@@ -36,7 +36,7 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 	}
 	tr.pool.set(g.Nodes...)
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--cluster-size", "3", "--drain-timeout", "1s")...)
+		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -50,7 +50,7 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 			n := g.Nodes[i]
 			stopGracefully(t, n)
 			moved := g.Moved(n)
-			moved.Tell("--cluster-size", "3", "--join", "file:"+file.path, "--drain-timeout", "1s")
+			moved.Tell("--bootstrap-expect", "3", "--join", "file:"+file.path, "--drain-timeout", "1s")
 			tr.pool.set(g.Nodes...)
 			file.write(t, g.Nodes...)
 			moved.Start()

@@ -25,7 +25,7 @@ func TestMembership_RandomChanges_Converges(t *testing.T) {
 		seed = time.Now().UnixNano()
 	}
 	list := newPeerFile(t)
-	args := []string{"--cluster-size", "3", "--drain-timeout", "500ms", "--join", "file:" + list.path}
+	args := []string{"--bootstrap-expect", "3", "--drain-timeout", "500ms", "--join", "file:" + list.path}
 	g := chaos.PlanLinked(t, 6)
 	list.write(t, g.Nodes...)
 	for _, n := range g.Nodes {
@@ -57,7 +57,7 @@ func TestMembership_RandomChanges_Converges(t *testing.T) {
 // membershipNemesis injects faults that affect the membership of a cluster.
 type membershipNemesis struct {
 	t          *testing.T
-	g          *chaos.Group
+	g          *chaos.Cluster
 	tr         *traffic
 	rng        *mathrand.Rand
 	list       peerFile
@@ -96,7 +96,7 @@ func (c *membershipNemesis) availableFaults(ctx context.Context) []faultKind {
 	settled := time.Since(c.lastRemoval) > readmissionBackoff
 	c.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	leader, target := c.g.Leader(), all[0]
-	nonVoter := nodesWithRole(c.t, c.g, leader, "spare")[0]
+	nonVoter := nodesWithRole(c.t, c.g, leader, "non-voter")[0]
 	brief := time.Duration(100+c.rng.IntN(1500)) * time.Millisecond
 	long := time.Duration(4+c.rng.IntN(5)) * time.Second // dead voters are replaced after 5 s
 	while := func(d time.Duration, damage, heal func()) {
@@ -107,18 +107,18 @@ func (c *membershipNemesis) availableFaults(ctx context.Context) []faultKind {
 	kinds := []faultKind{
 		{"kill any for long", func() { while(long, target.Kill, func() { target.Start() }) }},
 		{"kill the Raft leader briefly", func() { while(brief, leader.Kill, func() { leader.Start() }) }},
-		{"kill the Raft leader and a spare", func() {
+		{"kill the Raft leader and a non-voter", func() {
 			while(long, func() { leader.Kill(); nonVoter.Kill() }, func() { leader.Start(); nonVoter.Start() })
 		}},
 		{"wipe any", func() { while(brief, func() { target.Kill(); target.Wipe() }, func() { target.Start() }) }},
-		{"wipe the Raft leader and a spare for long", func() {
+		{"wipe the Raft leader and a non-voter for long", func() {
 			while(long, func() { leader.Kill(); nonVoter.Kill(); leader.Wipe(); nonVoter.Wipe() },
 				func() { leader.Start(); nonVoter.Start() })
 		}},
 		{"pause any for long", func() { while(long, target.Pause, target.Resume) }},
 		{"pause the Raft leader for long", func() { while(long, leader.Pause, leader.Resume) }},
 		{"isolate any for long", func() { while(long, func() { c.g.Links.Isolate(target.Name) }, c.g.Links.HealAll) }},
-		{"isolate the Raft leader with a spare", func() { while(long, func() { c.isolatePair(leader, nonVoter) }, c.g.Links.HealAll) }},
+		{"isolate the Raft leader with a non-voter", func() { while(long, func() { c.isolatePair(leader, nonVoter) }, c.g.Links.HealAll) }},
 		{"isolate all from each other", func() {
 			while(long, func() {
 				for _, n := range all {
@@ -186,7 +186,7 @@ func (c *membershipNemesis) replace(old ...*chaos.Node) {
 func (c *membershipNemesis) removePermanently(n *chaos.Node) {
 	chaos.Until(c.t, convergeTimeout, n.Name+" to be put out", func() error {
 		for _, m := range c.g.Leader().Members() {
-			if n.Is(m) && m.Role != "agent" {
+			if n.Is(m) && m.Role != "proxy" {
 				if a := c.g.Leader().Admin("DELETE", "/v1/cluster/members/"+m.ID); a.Status != 200 && a.Status != 404 {
 					return fmt.Errorf("%s", a)
 				}
@@ -198,7 +198,7 @@ func (c *membershipNemesis) removePermanently(n *chaos.Node) {
 
 // removeRunning removes a member that keeps running.
 func (c *membershipNemesis) removeRunning(n *chaos.Node) {
-	if id := memberID(c.t, c.g.Leader(), n); slices.Contains(nodesWithRole(c.t, c.g, c.g.Leader(), "agent"), n) {
+	if id := memberID(c.t, c.g.Leader(), n); slices.Contains(nodesWithRole(c.t, c.g, c.g.Leader(), "proxy"), n) {
 		n.Admin("DELETE", "/v1/cluster/members/"+id).Want(c.t, 409)
 	} else {
 		outcomeUnknown := false // after a failover, the removal may have happened and must be retried

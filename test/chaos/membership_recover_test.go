@@ -14,8 +14,8 @@ import (
 // nodes must be able to join. When the lost nodes return together, they must be rejected with an explanation.
 func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, func(t testing.TB) *chaos.Group { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "500ms") },
-		func(t *testing.T, g *chaos.Group, survivor *chaos.Node) {
+	forEachRaftRole(t, func(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "500ms") },
+		func(t *testing.T, g *chaos.Cluster, survivor *chaos.Node) {
 			lost := g.Others(survivor)
 			kept := survivor.Post("/v1/locks/kept", "ttl", "5m").Want(t, 201).Body
 			chaos.Until(t, convergeTimeout, "the survivor to apply the grant that it forwarded", func() error {

@@ -20,7 +20,7 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 		g.Add(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--cluster-size", "3", "--spares", "0", "--drain-timeout", "1s")...)
+		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--non-voters", "0", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -63,10 +63,10 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 	tr.finish(g, fmt.Sprintf("%d times a voter put out by an administrator", len(who)))
 }
 
-func wantProxy(t *testing.T, g *chaos.Group, n *chaos.Node, id string) {
+func wantProxy(t *testing.T, g *chaos.Cluster, n *chaos.Node, id string) {
 	t.Helper()
 	for _, m := range g.Leader().Members() {
-		if n.Is(m) && (m.Role != "agent" || m.ID != id) {
+		if n.Is(m) && (m.Role != "proxy" || m.ID != id) {
 			t.Errorf("%s was put out as %s, and is now %+v", n.Name, id, m)
 		}
 	}

@@ -34,14 +34,14 @@ func (r *logReplay) addViolation(format string, args ...any) {
 
 // replayClusterLog waits for all members to catch up with the leader, kills all nodes, compares the members' logs,
 // and replays the committed entries.
-func replayClusterLog(t *testing.T, g *chaos.Group) *logReplay {
+func replayClusterLog(t *testing.T, g *chaos.Cluster) *logReplay {
 	t.Helper()
 	leader := g.Leader()
 	upTo := leader.Get("/v1/cluster").Want(t, 200).Body.Applied
 	var members []*chaos.Node
 	for _, m := range leader.Members() {
 		for _, n := range runningNodes(g) {
-			if m.Role != "agent" && n.Is(m) {
+			if m.Role != "proxy" && n.Is(m) {
 				members = append(members, n)
 			}
 		}

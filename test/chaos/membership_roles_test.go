@@ -24,7 +24,7 @@ const (
 type roleCounts struct{ voters, nonVoters, proxies int }
 
 func (w roleCounts) check(r chaos.Roles) error {
-	if have := (roleCounts{len(r.Voters), len(r.Spares), len(r.Agents)}); have != w || len(r.Ill) > 0 ||
+	if have := (roleCounts{len(r.Voters), len(r.NonVoters), len(r.Proxies)}); have != w || len(r.Ill) > 0 ||
 		r.Tolerance != (w.voters-1)/2 {
 		return fmt.Errorf("%s; want %+v, all healthy", r, w)
 	}
@@ -42,7 +42,7 @@ func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 			if err := w.check(r); err != nil {
 				return err
 			}
-			if all := slices.Sorted(slices.Values(slices.Concat(r.Voters, r.Spares, r.Agents))); !slices.Equal(all, names) {
+			if all := slices.Sorted(slices.Values(slices.Concat(r.Voters, r.NonVoters, r.Proxies))); !slices.Equal(all, names) {
 				return fmt.Errorf("%s; want %v", r, names)
 			}
 			return nil
@@ -51,7 +51,7 @@ func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 }
 
 // nodesWithRole returns the nodes that have the given role according to n.
-func nodesWithRole(t *testing.T, g *chaos.Group, n *chaos.Node, role string) (nodes []*chaos.Node) {
+func nodesWithRole(t *testing.T, g *chaos.Cluster, n *chaos.Node, role string) (nodes []*chaos.Node) {
 	t.Helper()
 	for _, m := range n.Members() {
 		for _, candidate := range g.Nodes {

@@ -46,7 +46,7 @@ func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
 	}
 	g := chaos.Empty(t)
 	list := newPeerFile(t)
-	args := []string{"--cluster-size", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
+	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
 	for _, name := range chaos.Numbered("old-", size) {
 		g.Add(name, args...)
 	}
@@ -90,7 +90,7 @@ func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
 	t.Parallel()
 	g := chaos.Empty(t)
 	list := newPeerFile(t)
-	args := []string{"--cluster-size", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
+	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
 	for _, name := range chaos.Numbered("old-", 3) {
 		g.Add(name, args...)
 	}

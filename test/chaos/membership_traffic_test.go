@@ -189,7 +189,7 @@ func (tr *traffic) awaitService(t *testing.T, within time.Duration) {
 
 // finish stops the clients and checks what they observed, then stops the cluster and checks its log. what describes
 // the membership change for the summary line.
-func (tr *traffic) finish(g *chaos.Group, what string) {
+func (tr *traffic) finish(g *chaos.Cluster, what string) {
 	t := tr.t
 	t.Helper()
 	worst, at := tr.longestOutage(tr.startedAt)

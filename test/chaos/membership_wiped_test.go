@@ -26,7 +26,7 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 		g.Add(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--cluster-size", "3", "--drain-timeout", "1s")...)
+		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -51,7 +51,7 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 		if i%2 == 1 { // restart immediately, like a container that lost its disk
 			lost.Start()
 		}
-		chaos.Until(t, 2*voterReplacementTimeout, "a spare to vote in place of "+lost.Name, func() error {
+		chaos.Until(t, 2*voterReplacementTimeout, "a non-voter to vote in place of "+lost.Name, func() error {
 			voters := slices.DeleteFunc(g.Leader().Members(), func(m api.Member) bool { return m.Role != "voter" })
 			if len(voters) != 3 || slices.ContainsFunc(voters, func(m api.Member) bool { return !m.Healthy || m.ID == old }) {
 				return fmt.Errorf("%+v", voters)

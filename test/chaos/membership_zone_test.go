@@ -21,7 +21,7 @@ func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 	}
 	for zone, nodes := range zones {
 		for _, n := range nodes {
-			n.Tell(append(chaos.Join(g.Nodes...), "--cluster-size", "4", "--zone", zone, "--drain-timeout", "1s")...)
+			n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "4", "--zone", zone, "--drain-timeout", "1s")...)
 			n.Start()
 		}
 	}

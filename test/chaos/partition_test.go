@@ -15,7 +15,7 @@ import (
 
 // awaitLeader waits until the given nodes agree on a Raft leader for which accept returns true, and returns that
 // leader.
-func awaitLeader(t *testing.T, g *chaos.Group, nodes []*chaos.Node,
+func awaitLeader(t *testing.T, g *chaos.Cluster, nodes []*chaos.Node,
 	accept func(*chaos.Node) bool) (leader *chaos.Node) {
 	t.Helper()
 	chaos.Until(t, 15*time.Second, "a Raft leader that all agree on", func() error {

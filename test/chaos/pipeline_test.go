@@ -72,7 +72,7 @@ func killAndRestart(n *chaos.Node) {
 // pipelineWorkload is a set of locks for which many callers contend through one shared connection.
 type pipelineWorkload struct {
 	t       *testing.T
-	cluster *chaos.Group
+	cluster *chaos.Cluster
 	locks   []lockState
 
 	grants, holds, interrupted atomic.Int64
@@ -102,12 +102,12 @@ func (o *pipelineWorkload) connect(ctx context.Context) *pipelineClient {
 // lockAndRelease acquires and releases one lock. A request that gets no response is retried with the same lease.
 func (o *pipelineWorkload) lockAndRelease(ctx context.Context, caller uint64, number int) {
 	lock := &o.locks[number]
-	call := api.PipelineCall{Do: "acquire", Name: fmt.Sprintf("order-%d", number), Lease: rand.Text(), TTL: "1m"}
+	call := api.PipelineRequest{Op: "acquire", Name: fmt.Sprintf("order-%d", number), Lease: rand.Text(), TTL: "1m"}
 	switch mathrand.IntN(3) {
 	case 0:
 		call.Wait = "1s"
 	case 1:
-		call.Do, call.Wait = "hold", "0s"
+		call.Op, call.Wait = "hold", "0s"
 	}
 	response := o.doWithRetry(call)
 	if response.Status/100 != 2 {
@@ -120,21 +120,21 @@ func (o *pipelineWorkload) lockAndRelease(ctx context.Context, caller uint64, nu
 	if before := lock.token.Swap(response.Token); before >= response.Token {
 		o.t.Errorf("order %d: token %d follows %d", number, response.Token, before)
 	}
-	if call.Do == "hold" { // a closed connection may release a hold at any time
+	if call.Op == "hold" { // a closed connection may release a hold at any time
 		o.holds.Add(1)
 	} else {
 		lock.holder.Store(caller)
 		sleep(ctx, time.Millisecond)
 		lock.holder.Store(0)
 	}
-	call.Do, call.TTL, call.Wait = "release", "", ""
-	if response = o.doWithRetry(call); response.Status != http.StatusOK && response.Code != api.LeaseEnded {
+	call.Op, call.TTL, call.Wait = "release", "", ""
+	if response = o.doWithRetry(call); response.Status != http.StatusOK && response.Code != api.CodeLeaseEnded {
 		o.t.Errorf("release: %+v", response)
 	}
 }
 
 // doWithRetry retries a request until its outcome is known.
-func (o *pipelineWorkload) doWithRetry(call api.PipelineCall) pipelineResponse {
+func (o *pipelineWorkload) doWithRetry(call api.PipelineRequest) pipelineResponse {
 	for {
 		p := o.connect(context.Background())
 		response, err := p.do(call)
@@ -237,7 +237,7 @@ func (p *pipelineClient) close(err error) {
 }
 
 // do sends a request and waits until its response arrives or the connection is closed.
-func (p *pipelineClient) do(call api.PipelineCall) (pipelineResponse, error) {
+func (p *pipelineClient) do(call api.PipelineRequest) (pipelineResponse, error) {
 	response := make(chan pipelineResponse, 1)
 	p.mu.Lock()
 	if p.err != nil {

@@ -89,7 +89,7 @@ func runRandomFaults(t *testing.T, size int, seed int64) {
 }
 
 // leaderTerm returns the term of the current Raft leader.
-func leaderTerm(t *testing.T, g *chaos.Group) uint64 {
+func leaderTerm(t *testing.T, g *chaos.Cluster) uint64 {
 	t.Helper()
 	return g.Leader().Get("/v1/cluster").Want(t, 200).Body.Term
 }
@@ -97,7 +97,7 @@ func leaderTerm(t *testing.T, g *chaos.Group) uint64 {
 // nemesis injects faults into a cluster one at a time and heals each of them.
 type nemesis struct {
 	t       *testing.T
-	cluster *chaos.Group
+	cluster *chaos.Cluster
 	rng     *mathrand.Rand
 	counts  map[string]int // by kind
 }

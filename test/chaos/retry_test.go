@@ -14,7 +14,7 @@ import (
 // retryClient requests a lock from one sidecar, disconnects, and retries on another with the same lease.
 type retryClient struct {
 	t             *testing.T
-	cluster       *chaos.Group
+	cluster       *chaos.Cluster
 	first, second *chaos.Node
 	lock          string
 	lease         string
@@ -161,7 +161,7 @@ var retryInterleavings = []struct {
 // sidecar reads the first request or notices the disconnect.
 func TestRetry_LateDisconnectOfFirstAttempt_KeepsClaim(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Group, first *chaos.Node) {
+	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Cluster, first *chaos.Node) {
 		leads := first == g.Leader()
 		for i, o := range retryInterleavings {
 			t.Run(o.name, func(t *testing.T) {

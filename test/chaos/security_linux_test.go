@@ -45,7 +45,7 @@ func TestHold_TLSClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadPeerTimeout, took)
 	}
 	past, err := admin.New(w.client(client.WithAPIKey(oldKey))).History(t.Context(), client.KindLock, "job")
-	if err != nil || len(past.Notable) != 1 || past.Notable[0].Event != "expired" {
+	if err != nil || len(past.AbnormalEvents) != 1 || past.AbnormalEvents[0].Event != "expired" {
 		t.Errorf("a vanished client's hold must live out its TTL: %+v %v", past, err)
 	}
 	if err := next.Release(t.Context()); err != nil {

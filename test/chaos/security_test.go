@@ -44,7 +44,7 @@ func startSecuredNode(t *testing.T, keysFile string) *securedNode {
 		socket: in("s")}
 	w.newCertificate()
 	w.write(w.keys, keysFile)
-	w.Node = chaos.Plan(t, 1, "--api-tls-cert", w.cert, "--api-tls-key", w.key, "--api-access-file", w.keys, "--api-socket",
+	w.Node = chaos.Plan(t, 1, "--api-tls-cert", w.cert, "--api-tls-key", w.key, "--api-auth-file", w.keys, "--api-socket",
 		w.socket, "--log-level", "debug").Nodes[0]
 	w.Start()
 	w.awaitReady()
@@ -54,7 +54,7 @@ func startSecuredNode(t *testing.T, keysFile string) *securedNode {
 func (w *securedNode) awaitReady() {
 	w.t.Helper()
 	chaos.Until(w.t, 30*time.Second, "the sidecar to be ready", func() error {
-		_, err := admin.New(w.client(client.WithRetryFor(0))).GetJSON(w.t.Context(), "/readyz", nil)
+		_, err := admin.New(w.client(client.WithRetryTimeout(0))).GetJSON(w.t.Context(), "/readyz", nil)
 		return err
 	})
 }
@@ -139,7 +139,7 @@ func TestPeerPort_KeysAddedToMember_FailsToStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	ran := n.Run("serve", "--node", n.Name, "--data-dir", n.Dir, "--api-addr", n.API, "--peer-addr", n.Peer,
-		"--api-access-file", keys)
+		"--api-auth-file", keys)
 	if ran.Code != 1 || !strings.Contains(ran.Stderr, "belongs to a multi-node cluster") {
 		t.Errorf("exited with code %d: %s", ran.Code, ran.Stderr)
 	}
@@ -156,11 +156,11 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stale := w.client(client.WithAPIKey(oldKey), client.WithRetryFor(0))
+	stale := w.client(client.WithAPIKey(oldKey), client.WithRetryTimeout(0))
 
 	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey))
 	chaos.Until(t, reloadTimeout, "the new key to be good", func() error {
-		_, err := admin.New(w.client(client.WithAPIKey(newKey), client.WithRetryFor(0))).GetLock(t.Context(), "job")
+		_, err := admin.New(w.client(client.WithAPIKey(newKey), client.WithRetryTimeout(0))).GetLock(t.Context(), "job")
 		return err
 	})
 	before := w.serial()
@@ -193,7 +193,7 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 		t.Errorf("%+v %v", state, err)
 	}
 	past, err := admin.New(ours).History(t.Context(), client.KindLock, "job")
-	if err != nil || len(past.Notable) != 0 {
+	if err != nil || len(past.AbnormalEvents) != 0 {
 		t.Errorf("%+v %v", past, err)
 	}
 
@@ -223,7 +223,7 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 func TestAPIKeys_WhileDraining_AreReloaded(t *testing.T) {
 	t.Parallel()
 	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey))
-	ours, other := w.client(client.WithAPIKey(oldKey)), w.client(client.WithAPIKey(newKey), client.WithRetryFor(0))
+	ours, other := w.client(client.WithAPIKey(oldKey)), w.client(client.WithAPIKey(newKey), client.WithRetryTimeout(0))
 	hold, err := ours.Lock(t.Context(), "job", client.LockOptions{TTL: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)
@@ -328,7 +328,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 	t.Parallel()
 	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
 	ask := func() error {
-		c, err := client.New("unix://"+w.socket, client.WithAPIKey(oldKey), client.WithRetryFor(0))
+		c, err := client.New("unix://"+w.socket, client.WithAPIKey(oldKey), client.WithRetryTimeout(0))
 		if err != nil {
 			return err
 		}
@@ -391,8 +391,8 @@ func TestStartup_InvalidKeysOrCertificate_Fails(t *testing.T) {
 	cert, key := ca.Server(t)
 	_, otherKey := ca.Server(t)
 	for want, args := range map[string][]string{
-		"the file has 0 keys":         {"--api-access-file", write("empty.yaml", "{}")},
-		"`key` must be 32 to 256":     {"--api-access-file", write("short.yaml", "keys:\n  - {name: a, key: topsecret, verbs: [read], prefixes: [a]}")},
+		"the file has 0 keys":         {"--api-auth-file", write("empty.yaml", "{}")},
+		"`key` must be 32 to 256":     {"--api-auth-file", write("short.yaml", "keys:\n  - {name: a, key: topsecret, verbs: [read], prefixes: [a]}")},
 		"private key does not match":  {"--api-tls-cert", write("cert", string(cert)), "--api-tls-key", write("key", string(otherKey))},
 		"failed to find any PEM data": {"--api-tls-cert", write("junk", "junk"), "--api-tls-key", write("key2", string(key))},
 	} {

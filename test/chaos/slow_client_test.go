@@ -75,7 +75,7 @@ func TestHold_SlowReader_DisconnectedWithoutRelease(t *testing.T) {
 		t.Errorf("a client that read nothing was cut off after %s already", kept)
 	}
 	history := other.Get("/v1/locks/job/history").Want(t, 200)
-	if past := history.Body.Notable; len(past) != 1 || past[0].Event != "expired" ||
+	if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "expired" ||
 		past[0].LastRenewedAgo.Duration() < ttl || past[0].HeldFor.Duration() < httpapi.DeadPeerTimeout-time.Second {
 		t.Errorf("a slow reader's hold must live out its TTL: %s", history)
 	}
@@ -153,7 +153,7 @@ func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
 	}
 	wire.Heal()
 	first, err := hold.Next(10 * time.Second)
-	if err != nil || first.Event != "alive" {
+	if err != nil || first.Event != "keepalive" {
 		t.Fatalf("the first that came over the healed wire: %s %v", first, err)
 	}
 	wantHolder(t, other, "job", "client", held.Token)

@@ -30,12 +30,12 @@ func TestStartup_SingleNodeData_RejectsLargerClusterSize(t *testing.T) {
 	n := g.Nodes[0]
 	held := n.Post("/v1/locks/mine", "ttl", "1h").Want(t, 201).Body
 	n.Kill()
-	n.Start("--cluster-size", "3", "--join", n.Peer)
+	n.Start("--bootstrap-expect", "3", "--join", n.Peer)
 	if code := n.Wait(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
 	}
 	awaitLog(t, n, "belongs to a single-node cluster",
-		"or start it with --cluster-size 1 and let the others join it (--cluster-state existing)")
+		"or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)")
 	n.Start()
 	n.AwaitReady()
 	wantHolder(t, n, "mine", n.Name, held.Token)
@@ -85,12 +85,12 @@ func TestJoin_DifferentCluster_IsRejected(t *testing.T) {
 	held := other.Post("/v1/locks/ours", "ttl", "1h").Want(t, 201).Body
 	own := one.Post("/v1/locks/mine", "ttl", "1h").Want(t, 201).Body
 	one.Kill()
-	one.Start("--cluster-size", "1", "--join", other.Peer)
+	one.Start("--bootstrap-expect", "1", "--join", other.Peer)
 	one.AwaitReady()
 	awaitLog(t, one, "another cluster", idB)
 
 	fresh := chaos.Plan(t, 1).Nodes[0]
-	fresh.Start("--cluster-size", "3", "--join", one.Peer, "--join", other.Peer, "--join", fresh.Peer)
+	fresh.Start("--bootstrap-expect", "3", "--join", one.Peer, "--join", other.Peer, "--join", fresh.Peer)
 	awaitLog(t, fresh, "different clusters", idA, idB)
 	fresh.Get("/readyz").Want(t, 503, "not_ready")
 

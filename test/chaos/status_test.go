@@ -40,7 +40,7 @@ func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
 	odd.Terminate()
 	wantStatus(t, other, 3, odd.Name+" was shut down gracefully")
 	odd.Start(f.secret("theirs")...)
-	wantStatus(t, odd, 1, "stopped: the other voters are running but reject this node", "differs from this node's; copy it",
+	wantStatus(t, odd, 1, "unavailable: the other voters are running but reject this node", "differs from this node's; copy it",
 		"the same --peer-secret-file")
 	wantStatus(t, other, 3, "copy it from here to "+odd.Name,
 		odd.Name+" is running, but the peer handshake with this node was rejected", "from a different secret")

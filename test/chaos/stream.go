@@ -47,14 +47,14 @@ type Frame struct {
 	ValidFor int64 `json:"valid_for_ms"`
 	Position int
 	Reason   string
-	Why      string
+	Message  string
 
 	ID                string
 	Kind, Name, Owner string
 	Via               string `json:"via_node"`
 	Value             string
 	WaitedMs          int64 `json:"waited_ms"`
-	LateMs            int64 `json:"late_ms"`
+	ExpiryDelayMs     int64 `json:"expiry_delay_ms"`
 	More              bool
 	Index             uint64
 	Locks             []api.Lock

@@ -17,7 +17,7 @@ import (
 // samplesPerFailure is the number of times that each failure in a table is measured.
 const samplesPerFailure = 5
 
-// TestTable_TwoRegions measures the table in docs/decide.md, with each node in its own region. Links delay data and
+// TestTable_TwoRegions measures the table in docs/operations/planning.md, with each node in its own region. Links delay data and
 // connection setup, but not the refusal of a connection. There is no packet loss, and no TLS, whose handshake would
 // add a round trip to each new connection.
 func TestTable_TwoRegions(t *testing.T) {
@@ -86,10 +86,10 @@ func TestTable_TwoRegions(t *testing.T) {
 				slices.Min(cutOff).Seconds(), slices.Max(cutOff).Seconds())
 		})
 	}
-	t.Logf("docs/decide.md:\n%s", &rows)
+	t.Logf("docs/operations/planning.md:\n%s", &rows)
 }
 
-// TestTable_LostLock measures sidelock's row in docs/comparison.md. It pauses first only the holder's sidecar and
+// TestTable_LostLock measures sidelock's row in docs/concepts/comparison.md. It pauses first only the holder's sidecar and
 // then the holder as well, each time until another client is granted the lock.
 func TestTable_LostLock(t *testing.T) {
 	g := chaos.Start(t, 3)
@@ -118,8 +118,8 @@ func TestTable_LostLock(t *testing.T) {
 			next.Close()
 		}
 	}
-	t.Logf("docs/comparison.md:\n| sidelock | %d to %d ms *before* the next holder began, when the sidecar of the holder hung. "+
-		"After a pause of the whole machine: %d to %d ms after it continued |",
+	t.Logf("docs/concepts/comparison.md:\n| sidelock | %d to %d ms *before* the next holder started, if the holder's sidecar hung. "+
+		"If the whole host was paused, %d to %d ms after it resumed. |",
 		slices.Min(before).Milliseconds(), slices.Max(before).Milliseconds(),
 		slices.Min(after).Milliseconds(), slices.Max(after).Milliseconds())
 }

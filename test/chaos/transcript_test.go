@@ -60,7 +60,7 @@ type shellJob struct {
 
 const commandTimeout = 60 * time.Second
 
-func newShell(t *testing.T, g *chaos.Group) *transcriptShell {
+func newShell(t *testing.T, g *chaos.Cluster) *transcriptShell {
 	t.Helper()
 	rc := "silent\nshow-error\nwrite-out = \"%{stderr}%{http_code}\"\n"
 	for i, n := range g.Nodes {

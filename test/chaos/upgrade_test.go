@@ -20,7 +20,7 @@ const maxUpgradeOutage = time.Second
 
 // restartWithRelease gracefully stops a node and restarts it with another binary. It then checks that every node
 // serves requests, since each may now forward commands to a different release.
-func restartWithRelease(t *testing.T, g *chaos.Group, n *chaos.Node, program string) {
+func restartWithRelease(t *testing.T, g *chaos.Cluster, n *chaos.Node, program string) {
 	t.Helper()
 	stopGracefully(t, n)
 	n.Program = program
@@ -65,7 +65,7 @@ func callNextReleaseOp(t *testing.T, n *chaos.Node, lease string) (status int) {
 }
 
 // TestUpgrade_PartialDowngrade_KeepsState runs two releases in one cluster: the current one and a simulated next one,
-// which adds a field to every type that is stored or sent. docs/releases.md describes how to use the last release as
+// which adds a field to every type that is stored or sent. docs/internals/releasing.md describes how to use the last release as
 // the old one.
 func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	t.Parallel()
@@ -128,7 +128,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	if status := callNextReleaseOp(t, n, made); status != 200 {
 		t.Errorf("the operation of the next release, a day later: %d", status)
 	}
-	fresh := g.Add("n4", append(chaos.Join(g.Nodes...), "--cluster-size", "3")...)
+	fresh := g.Add("n4", append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3")...)
 	fresh.Start()
 	chaos.Until(t, 20*time.Second, "the cluster to reject the old release", func() error {
 		if a := fresh.Get("/readyz"); !strings.Contains(a.Raw, "the cluster uses features of sidelock v99.0.0") {

@@ -21,7 +21,7 @@ import (
 // watcher subscribes to a cluster's events through one sidecar after another and records every frame.
 type watcher struct {
 	name      string
-	cluster   *chaos.Group
+	cluster   *chaos.Cluster
 	rng       *mathrand.Rand
 	nodeIndex int  // the node that it currently uses
 	sticky    bool // switch nodes only when the stream breaks
@@ -41,7 +41,7 @@ type eventSegment struct {
 	events []chaos.Frame
 }
 
-func newWatcher(g *chaos.Group, name string, at int, params ...string) *watcher {
+func newWatcher(g *chaos.Cluster, name string, at int, params ...string) *watcher {
 	return &watcher{name: name, cluster: g, nodeIndex: at, params: params, rng: mathrand.New(mathrand.NewPCG(uint64(at), 5)),
 		done:    make(chan struct{}),
 		waiters: map[string]chan struct{}{}}
@@ -117,7 +117,7 @@ func (w *watcher) recordFrame(f chaos.Frame) {
 		for _, l := range f.Locks {
 			w.notifySeen(l.Name)
 		}
-	case "alive":
+	case "keepalive":
 	default:
 		if len(w.segments) == 0 {
 			w.segments = append(w.segments, eventSegment{}) // checkSegment reports this as an error

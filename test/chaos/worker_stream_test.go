@@ -118,7 +118,7 @@ func (w *worker) readFrames(s *chaos.Stream, g *observedGrant, duration time.Dur
 		}
 		w.h.mu.Lock()
 		switch f.Event {
-		case "alive", "jeopardy":
+		case "keepalive", "jeopardy":
 			w.recordDeadline(g, f)
 			if f.Event == "jeopardy" {
 				w.h.warned++

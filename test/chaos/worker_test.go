@@ -29,7 +29,7 @@ const (
 type worker struct {
 	id      int
 	rng     *mathrand.Rand
-	cluster *chaos.Group
+	cluster *chaos.Cluster
 	pool    *nodePool // if non-nil, the nodes to use instead of cluster.Nodes
 	h       *clientHistory
 }

@@ -35,7 +35,7 @@ func TestCron_DaylightSavingStarts_JobsRunOnce(t *testing.T) {
 	var table strings.Builder
 	for _, n := range g.Nodes {
 		for _, line := range []string{"30 2 * * *", "0 * * * *"} {
-			fmt.Fprintf(&table, "%s %s run --server %s --lock job-%s --once-per '%s' -- sh -c 'echo $SIDELOCK_ROUND >>%s' 2>>%s; echo $? >>%s\n",
+			fmt.Fprintf(&table, "%s %s run --server %s job-%s --once-per '%s' -- sh -c 'echo $SIDELOCK_ROUND >>%s' 2>>%s; echo $? >>%s\n",
 				line, chaos.Binary(), n.API, strings.Fields(line)[0], line, path("runs"), path("said"), path("codes"))
 		}
 	}

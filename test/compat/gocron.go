@@ -13,7 +13,7 @@ import (
 // RunOnLeader runs job every second until ctx is done, on whichever instance leads the election "reports". The job
 // must take less time than the grace period, so that it never runs on two machines concurrently.
 func RunOnLeader(ctx context.Context, c *client.Client, job func()) error {
-	leader, err := elector.Start(c, "reports", "", client.HoldOptions{
+	leader, err := elector.Start(c, "reports", "", client.LeaseOptions{
 		TTL:   5 * time.Second, // until another program leads if this machine fails
 		Grace: time.Second,
 	})
@@ -54,4 +54,4 @@ func (l JobLocker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 type jobLock struct{ lock *client.Lock }
 
 // Unlock releases the lock, also if ctx has ended. gocron does not tell whether the job succeeded.
-func (l jobLock) Unlock(ctx context.Context) error { return l.lock.ReleaseExit(ctx, 0) }
+func (l jobLock) Unlock(ctx context.Context) error { return l.lock.ReleaseWithExitCode(ctx, 0) }

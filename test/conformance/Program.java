@@ -11,43 +11,44 @@ import sidelock.Sidelock;
 
 /** The Java conformance test driver. sdk/README.md describes its input and output. */
 class Program {
-    static final Map<String, BlockingQueue<String>> orders = new ConcurrentHashMap<>();
+    /** The pending commands of each task. */
+    static final Map<String, BlockingQueue<String>> commands = new ConcurrentHashMap<>();
 
-    static class Failure extends RuntimeException {}
+    static class TaskException extends RuntimeException {}
 
-    static synchronized void say(Object... words) {
+    static synchronized void emit(Object... words) {
         var line = new StringBuilder();
         for (var word : words) line.append(word).append(' ');
         System.out.println(line.toString().strip());
     }
 
     static void work(String name, Sidelock lock) throws Exception {
-        say(name, "in", lock.token());
+        emit(name, "in", lock.token());
         try {
             for (;;) {
-                var order = orders.get(name).take();
-                if (order.equals("end")) return;
-                if (order.equals("fail")) throw new Failure();
-                if (order.startsWith("save")) {
-                    var data = order.substring(4).strip();
+                var command = commands.get(name).take();
+                if (command.equals("end")) return;
+                if (command.equals("fail")) throw new TaskException();
+                if (command.startsWith("save")) {
+                    var data = command.substring(4).strip();
                     try {
                         lock.save(data.equals("-") ? null : HexFormat.of().parseHex(data));
                     } catch (Sidelock.Lost e) {
-                        say(name, "save-failed", e.getMessage());
+                        emit(name, "save-failed", e.getMessage());
                         throw e;
                     }
-                    say(name, "saved");
+                    emit(name, "saved");
                     continue;
                 }
-                if (order.equals("load")) {
+                if (command.equals("load")) {
                     var saved = lock.load();
-                    say(name, "loaded", saved == null ? "-" : HexFormat.of().formatHex(saved));
+                    emit(name, "loaded", saved == null ? "-" : HexFormat.of().formatHex(saved));
                     continue;
                 }
-                say(name, "child", new ProcessBuilder("sleep", "600").start().pid());
+                emit(name, "child", new ProcessBuilder("sleep", "600").start().pid());
             }
         } finally {
-            say(name, "out");
+            emit(name, "out");
         }
     }
 
@@ -56,9 +57,9 @@ class Program {
         if (!wait.equals("-")) parameters.put("wait", seconds(wait));
         if (round != null) parameters.put("round", round);
         var outcome = "done";
-        try (var held = Sidelock.lock(lock, parameters)) {
-            work(name, held);
-            held.done();
+        try (var grant = Sidelock.lock(lock, parameters)) {
+            work(name, grant);
+            grant.done();
         } catch (Sidelock.Held e) {
             outcome = "held";
         } catch (Sidelock.Lost | InterruptedException e) {
@@ -70,16 +71,16 @@ class Program {
         } catch (Exception e) {
             outcome = "failed";
         }
-        say(name, outcome);
+        emit(name, outcome);
     }
 
     static void lead(String name, String election, String ttl) {
         for (;;) {
-            try (var leading = Sidelock.lead(election, Map.of("ttl", seconds(ttl)))) {
-                work(name, leading);
+            try (var leadership = Sidelock.lead(election, Map.of("ttl", seconds(ttl)))) {
+                work(name, leadership);
                 return;
             } catch (Exception e) {
-                System.err.println(e + "; trying again");
+                System.err.println(e + "; retrying");
             }
         }
     }
@@ -91,15 +92,15 @@ class Program {
     public static void main(String[] args) throws Exception {
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
-            var word = line.split(" ");
-            if (!word[0].equals("lock") && !word[0].equals("lead")) {
-                orders.get(word[1]).add(word.length > 2 ? word[0] + " " + word[2] : word[0]);
+            var fields = line.split(" ");
+            if (!fields[0].equals("lock") && !fields[0].equals("lead")) {
+                commands.get(fields[1]).add(fields.length > 2 ? fields[0] + " " + fields[2] : fields[0]);
                 continue;
             }
-            orders.put(word[1], new LinkedBlockingQueue<>());
-            Runnable run = word[0].equals("lock")
-                ? () -> lock(word[1], word[2], word[3], word[4], word.length > 5 ? word[5] : null)
-                : () -> lead(word[1], word[2], word[3]);
+            commands.put(fields[1], new LinkedBlockingQueue<>());
+            Runnable run = fields[0].equals("lock")
+                ? () -> lock(fields[1], fields[2], fields[3], fields[4], fields.length > 5 ? fields[5] : null)
+                : () -> lead(fields[1], fields[2], fields[3]);
             var thread = new Thread(run);
             thread.setDaemon(true);
             thread.start();

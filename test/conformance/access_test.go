@@ -35,7 +35,7 @@ func TestClient_TLSAndAPIKey_Authenticates(t *testing.T) {
 		t.Fatal(err)
 	}
 	cert, secret := ca.Server(t, func(c *x509.Certificate) { c.IPAddresses = append(c.IPAddresses, net.ParseIP(host)) })
-	n.Tell("--api-tls-cert", file("cert", cert), "--api-tls-key", file("key", secret), "--api-access-file",
+	n.Tell("--api-tls-cert", file("cert", cert), "--api-tls-key", file("key", secret), "--api-auth-file",
 		file("access", []byte("keys:\n  - {name: test, key: "+key+", verbs: [read, write], prefixes: ['*']}\n")))
 	n.Start()
 	env := []string{"SIDELOCK_API_CA=" + file("ca", ca.PEM()), "SIDELOCK_API_KEY="}

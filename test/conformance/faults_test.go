@@ -197,13 +197,13 @@ func TestClient_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 func TestClient_ForceRelease_StopsBeforeNextGrant(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		for _, p := range programs {
-			p.send("lock", "a", p.lockName("forced"), "-", 2*ttl)
+			p.send("lock", "a", p.lockName("force_released"), "-", 2*ttl)
 			token, err := strconv.ParseUint(p.await("a", "in").arg, 10, 64)
 			if err != nil {
 				f.t.Fatal(err)
 			}
-			granted := f.startCompetitor(p.lockName("forced"), false)
-			f.forceRelease(p.lockName("forced"), token)
+			granted := f.startCompetitor(p.lockName("force_released"), false)
+			f.forceRelease(p.lockName("force_released"), token)
 			p.wantStoppedBefore("a", <-granted)
 			p.await("a", "lost")
 		}

@@ -52,7 +52,7 @@ func forEachBackend(t *testing.T, test func(f *fixture, all []*program)) {
 	t.Run("clienttest", func(t *testing.T) {
 		t.Parallel()
 		s := clienttest.New(t)
-		first, second := httptest.NewServer(s), httptest.NewServer(s.Beside())
+		first, second := httptest.NewServer(s), httptest.NewServer(s.NewPeer())
 		t.Cleanup(func() {
 			s.Start()
 			first.CloseClientConnections()
@@ -79,7 +79,7 @@ func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
 	f.t.Helper()
 	granted, queued := make(chan time.Time, 1), make(chan struct{})
 	signalQueued := sync.OnceFunc(func() { close(queued) })
-	o := client.HoldOptions{OnQueued: func(int) { signalQueued() }}
+	o := client.LeaseOptions{OnQueued: func(int) { signalQueued() }}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	type held interface {
 		Release(ctx context.Context) error

@@ -104,9 +104,9 @@ func release(l *client.Lock, round string, failed error) error {
 	case round == "":
 		return l.Release(ctx)
 	case failed != nil:
-		return l.ReleaseExit(ctx, 1)
+		return l.ReleaseWithExitCode(ctx, 1)
 	}
-	return l.ReleaseExit(ctx, 0)
+	return l.ReleaseWithExitCode(ctx, 0)
 }
 
 func outcome(err error) string {
@@ -127,7 +127,7 @@ func outcome(err error) string {
 
 func (w *worker) lead(task, name string, ttl time.Duration) {
 	for {
-		l, err := w.c.Campaign(context.Background(), name, "", client.HoldOptions{TTL: ttl})
+		l, err := w.c.Campaign(context.Background(), name, "", client.LeaseOptions{TTL: ttl})
 		if err != nil {
 			panic(err)
 		}

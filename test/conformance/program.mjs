@@ -5,57 +5,56 @@ import { createInterface } from "node:readline";
 import { writeSync } from "node:fs";
 import { Held, Lost, Unavailable, onLeading, withLock } from "../../sdk/javascript/sidelock.cjs";
 
-const orders = new Map();
-const say = (...words) => writeSync(1, `${words.join(" ")}\n`);
+const handlers = new Map(); // the command handler of each running task
+const emit = (...words) => writeSync(1, `${words.join(" ")}\n`);
 
-class Failure extends Error {}
+class TaskError extends Error {}
 
 const work = (name) => async (signal, token, saved) => {
-  say(name, "in", token);
+  emit(name, "in", token);
   try {
-    await new Promise((done, fail) => {
-      signal.addEventListener("abort", () => fail(signal.reason));
-      orders.set(name, (order, data) => {
-        if (order === "end") done();
-        else if (order === "fail") fail(new Failure());
-        else if (order === "save") {
+    await new Promise((resolve, reject) => {
+      signal.addEventListener("abort", () => reject(signal.reason));
+      handlers.set(name, (command, data) => {
+        if (command === "end") resolve();
+        else if (command === "fail") reject(new TaskError());
+        else if (command === "save") {
           const bytes = data === "-" ? undefined : Buffer.from(data, "hex");
-          saved.save(bytes).then(() => say(name, "saved"), (error) => {
-            say(name, "save-failed", error.message);
-            fail(error);
+          saved.save(bytes).then(() => emit(name, "saved"), (error) => {
+            emit(name, "save-failed", error.message);
+            reject(error);
           });
-        } else if (order === "load") {
-          saved.load().then((it) => say(name, "loaded", it?.toString("hex") ?? "-"), fail);
-        }
-        else {
+        } else if (command === "load") {
+          saved.load().then((value) => emit(name, "loaded", value?.toString("hex") ?? "-"), reject);
+        } else {
           const child = spawn("sleep", ["600"], { detached: true, stdio: "ignore" });
-          say(name, "child", child.pid);
+          emit(name, "child", child.pid);
         }
       });
     });
   } finally {
-    say(name, "out");
+    emit(name, "out");
   }
 };
 
 const outcomes = [
-  [Held, "held"], [Lost, "lost"], [Unavailable, "unavailable"], [Failure, "failed"], [Error, "refused"],
+  [Held, "held"], [Lost, "lost"], [Unavailable, "unavailable"], [TaskError, "failed"], [Error, "refused"],
 ];
 
 async function run(name, lock, wait, ttl, round) {
   try {
     const options = { ttl: Number(ttl), ...(wait !== "-" && { wait: Number(wait) }), ...(round && { round }) };
     await withLock(lock, work(name), options);
-    say(name, "done");
+    emit(name, "done");
   } catch (error) {
-    say(name, outcomes.find(([kind]) => error instanceof kind)[1]);
+    emit(name, outcomes.find(([type]) => error instanceof type)[1]);
   }
 }
 
 for await (const line of createInterface({ input: process.stdin })) {
-  const [command, name, ...more] = line.split(" ");
-  if (command === "lock") run(name, ...more);
-  else if (command === "lead") onLeading(more[0], work(name), { ttl: Number(more[1]) });
-  else orders.get(name)(command, ...more);
+  const [command, name, ...args] = line.split(" ");
+  if (command === "lock") run(name, ...args);
+  else if (command === "lead") onLeading(args[0], work(name), { ttl: Number(args[1]) });
+  else handlers.get(name)(command, ...args);
 }
 process.exit();

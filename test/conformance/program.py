@@ -11,84 +11,85 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "sdk", "python"))
 import sidelock  # noqa: E402
 
-locks, orders = {}, {}
-saving = set()  # names whose work is currently in save()
+locks = {}  # lock objects, shared by all tasks with the same parameters
+pending = {}  # the next command for each task
+saving = set()  # the tasks that are currently in save()
 
 
-class Failure(Exception):
+class TaskError(Exception):
     pass
 
 
-def say(*words):
+def emit(*words):
     os.write(1, (" ".join(map(str, words)) + "\n").encode())  # one write, so lines do not interleave
 
 
 def work(name, grant):
-    say(name, "in", grant.token)
+    emit(name, "in", grant.token)
     try:
         while True:
-            order, *data = orders.pop(name, [None])
-            if order == "end":
+            command, *data = pending.pop(name, [None])
+            if command == "end":
                 return
-            if order == "save":
+            if command == "save":
                 saving.add(name)
                 grant.save(None if data == ["-"] else bytes.fromhex("".join(data)))
                 saving.remove(name)
-                say(name, "saved")
-            if order == "load":
+                emit(name, "saved")
+            if command == "load":
                 saved = grant.load()
-                say(name, "loaded", "-" if saved is None else saved.hex())
-            if order == "fail" or order == "child" and not fork(name):
-                raise Failure
+                emit(name, "loaded", "-" if saved is None else saved.hex())
+            if command == "fail" or command == "child" and not fork(name):
+                raise TaskError
             time.sleep(0.005)
     finally:
-        say(name, "out")
+        emit(name, "out")
 
 
 def fork(name):
     child = os.fork()
     if child:
-        say(name, "child", child)
+        emit(name, "child", child)
     else:
         os.close(1)
         os.open(os.devnull, os.O_WRONLY)
     return child
 
 
-def run(name, of):
+def run(name, resource):
     parent = os.getpid()
     try:
-        with of as grant:
+        with resource as grant:
             work(name, grant)
         outcome = "done"
     except sidelock.Held:
         outcome = "held"
     except sidelock.Lost as error:
         if name in saving:
-            say(name, "save-failed", error)
+            emit(name, "save-failed", error)
         outcome = "lost"
     except sidelock.Unavailable:
         outcome = "unavailable"
     except (ValueError, PermissionError):
         outcome = "refused"
-    except Failure:
+    except TaskError:
         outcome = "failed"
     if os.getpid() != parent:
         time.sleep(600)  # keep the child alive
-    say(name, outcome)
+    emit(name, outcome)
 
 
 for line in sys.stdin:
-    command, name, *more = line.split()
+    command, name, *args = line.split()
     if command == "lock":
-        lock, wait, ttl, *its_round = more
-        parameters = {"round": its_round[0]} if its_round else {}
+        lock, wait, ttl, *round_args = args
+        parameters = {"round": round_args[0]} if round_args else {}
         wait = None if wait == "-" else float(wait)
-        shared = locks.setdefault(tuple(more), sidelock.lock(lock, wait, float(ttl), **parameters))
+        shared = locks.setdefault(tuple(args), sidelock.lock(lock, wait, float(ttl), **parameters))
         threading.Thread(target=run, args=(name, shared), daemon=True).start()
     elif command == "lead":
-        election, ttl = more
+        election, ttl = args
         lead = functools.partial(sidelock.on_leading, election, functools.partial(work, name))
         threading.Thread(target=lead, kwargs={"ttl": float(ttl)}, daemon=True).start()
     else:
-        orders[name] = command, *more
+        pending[name] = command, *args

@@ -135,7 +135,7 @@ func (f *fixture) wantLastWriteToken(lock, token string) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	writes := slices.DeleteFunc(history.Events, func(e api.Past) bool { return !strings.HasPrefix(e.Event, "value_") })
+	writes := slices.DeleteFunc(history.Events, func(e api.HistoryEvent) bool { return !strings.HasPrefix(e.Event, "value_") })
 	if len(writes) == 0 || strconv.FormatUint(writes[len(writes)-1].Token, 10) != token {
 		f.t.Errorf("%s: token %s has written nothing: %+v", lock, token, writes)
 	}

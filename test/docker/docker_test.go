@@ -98,7 +98,7 @@ func testSingleNode(t *testing.T) {
 	defer mustRun(t, "docker", "volume", "rm", volume)
 	start := func() string {
 		id := mustRun(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
-			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_CLUSTER_SIZE=1", *image)
+			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1", *image)
 		chaos.Until(t, time.Minute, "the container to be healthy", func() error {
 			if state := mustRun(t, "docker", "inspect", "--format", "{{.State.Health.Status}}", id); state != "healthy" {
 				return fmt.Errorf("it is %s", state)
@@ -115,7 +115,7 @@ func testSingleNode(t *testing.T) {
 		mustRun(t, "docker", "rm", id)
 	}
 	first := start()
-	mustRun(t, "docker", "exec", first, "/sidelock", "run", "--lock", "nightly", "--", "/sidelock", "version")
+	mustRun(t, "docker", "exec", first, "/sidelock", "run", "nightly", "--", "/sidelock", "version")
 	for line := range strings.Lines(mustRun(t, "docker", "exec", first, "/sidelock", "doctor")) {
 		// Tolerate a disk warning, because the disk may be busy.
 		if check := strings.Fields(line); len(check) > 1 && (check[0] == "fail" || check[0] == "warn" && check[1] != "disk") {
@@ -130,7 +130,7 @@ func testSingleNode(t *testing.T) {
 	stop(second)
 }
 
-// testDev runs the README's command for systems other than Linux, and sends requests to its sidecars from outside the
+// testDev runs the documented command for systems other than Linux, and sends requests to its sidecars from outside the
 // container.
 func testDev(t *testing.T) {
 	id := mustRun(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
@@ -281,7 +281,7 @@ func testScale(t *testing.T) {
 	ensureCurlImage(t)
 	defer func() { p.mustCompose("down", "--volumes", "--timeout", "5") }()
 	p.mustCompose("up", "--detach", "--no-build", "--scale", "app=3")
-	p.awaitLog("app", "is in charge")
+	p.awaitLog("app", "is the leader")
 	leader := func() string {
 		out, err := p.curl("app", "sidelock:5625/v1/elections/scheduler?consistency=local")
 		var e struct{ Leader struct{ Token json.Number } }
@@ -295,10 +295,10 @@ func testScale(t *testing.T) {
 	}
 	before := leader()
 	p.mustCompose("up", "--detach", "--no-build", "--no-deps", "--force-recreate", "sidelock")
-	p.awaitLog("app", "is connected to no sidecar")
+	p.awaitLog("app", "is disconnected from the sidecar")
 	chaos.Until(t, 30*time.Second, "a leader again", func() error {
 		out := p.mustCompose("logs", "--no-color", "app")
-		if strings.Count(out, "is in charge") < 2 {
+		if strings.Count(out, "is the leader") < 2 {
 			return errors.New(out)
 		}
 		return nil
@@ -340,9 +340,9 @@ func testCompose(t *testing.T) {
 	first := p.awaitLeader("app-1", "")
 	n := strings.TrimPrefix(first, "web-")
 	witness := "app-" + map[string]string{"1": "2", "2": "3", "3": "1"}[n]
-	p.awaitLog("app-"+n, first+" is in charge")
+	p.awaitLog("app-"+n, first+" is the leader")
 	p.mustCompose("kill", "sidecar-"+n)
-	p.awaitLog("app-"+n, first+" is connected to no sidecar, and not in charge")
+	p.awaitLog("app-"+n, first+" is disconnected from the sidecar and is not leading")
 	second := p.awaitLeader(witness, first)
 	t.Logf("%s was in charge, then %s", first, second)
 	if out, err := p.curl(witness, "localhost:5625/v1/locks/nightly"); err != nil ||
@@ -359,7 +359,7 @@ func testCompose(t *testing.T) {
 	mustRun(t, "docker", "network", "disconnect", network, container)
 	third := p.awaitLeader(witness, second)
 	t.Logf("then %s", third)
-	p.awaitLog("app-"+n, `hears: {"event":"lost"`)
+	p.awaitLog("app-"+n, `received: {"event":"lost"`)
 	mustRun(t, "docker", "network", "connect", "--alias", "pod-"+n, network, container)
 	p.awaitHealthy()
 

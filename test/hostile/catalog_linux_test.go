@@ -48,13 +48,13 @@ var catalog = []behavior{
 	{"long polls", overLimitClients, false, always(get("/v1/locks/" + heldLock + "?index=1&wait=1h")), readAll},
 
 	// Pipelines.
-	{"pipelines of waiters", heavyClients, false, always(pipeline(500, `"do":"acquire","name":"`+heldLock+`","wait":"1h"`)), readAll},
-	{"pipelines of holds that wait", heavyClients, false, always(pipeline(500, `"do":"hold","name":"`+heldLock+`"`)), readAll},
+	{"pipelines of waiters", heavyClients, false, always(pipeline(500, `"op":"acquire","name":"`+heldLock+`","wait":"1h"`)), readAll},
+	{"pipelines of holds that wait", heavyClients, false, always(pipeline(500, `"op":"hold","name":"`+heldLock+`"`)), readAll},
 	{"pipelines of holds", heavyClients, false, func(n int) string {
-		return pipeline(500, fmt.Sprintf(`"do":"hold","name":"many-%d-#","wait":"0s"`, n))
+		return pipeline(500, fmt.Sprintf(`"op":"hold","name":"many-%d-#","wait":"0s"`, n))
 	}, readAll},
 	{"pipelines of refusals that nobody reads", heavyClients, false, always(pipeline(0, "")),
-		flood(chunk(50, `"do":"acquire","name":"`+semaphore+`","limit":16`))},
+		flood(chunk(50, `"op":"acquire","name":"`+semaphore+`","limit":16`))},
 
 	// Large responses.
 	{"lists", heavyClients, false, always(get("/v1/locks?page_size=1000")), readAll},

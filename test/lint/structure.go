@@ -25,7 +25,8 @@ func checkVagueNames(t *sourceTree, report reportFunc) {
 	}
 }
 
-// libraries are the packages intended for use by other modules. See docs/releases.md for their compatibility promise.
+// libraries are the packages intended for use by other modules. Their compatibility promise is in
+// docs/getting-started/installation.md.
 var libraries = []string{"api", "client/..."}
 
 // noCompatibilityNotice must appear in the package comment of every importable package that is not a library.
@@ -36,7 +37,7 @@ func checkLibraries(t *sourceTree, report reportFunc) {
 		doc := strings.Join(strings.Fields(f.ast.Doc.Text()), " ")
 		if strings.HasPrefix(doc, "Package ") && !strings.HasPrefix(f.dir, "internal/") && !strings.HasPrefix(f.dir, "test/") &&
 			!strings.Contains(f.dir, "/internal/") && anyMatches(libraries, f.dir) == strings.Contains(doc, noCompatibilityNotice) {
-			report(f.path, "the comment of a package says %q, unless releases keep it: see docs/releases.md", noCompatibilityNotice)
+			report(f.path, "the comment of a package says %q, unless releases keep it: see docs/getting-started/installation.md", noCompatibilityNotice)
 		}
 	})
 }

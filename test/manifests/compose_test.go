@@ -81,9 +81,9 @@ func checkCompose(t *testing.T, text string, f serverFacts) (violations []string
 			}
 		}
 	}
-	if size := c.Services["sidecar-1"].Environment["SIDELOCK_CLUSTER_SIZE"]; size != fmt.Sprint(sidecars) ||
+	if size := c.Services["sidecar-1"].Environment["SIDELOCK_BOOTSTRAP_EXPECT"]; size != fmt.Sprint(sidecars) ||
 		len(data) != sidecars {
-		errorf("%d sidecars with %d volumes, and --cluster-size %s", sidecars, len(data), size)
+		errorf("%d sidecars with %d volumes, and --bootstrap-expect %s", sidecars, len(data), size)
 	}
 	return violations
 }
@@ -121,7 +121,7 @@ func TestCompose_MatchesServer(t *testing.T) {
 		{"volumes: [secret:/secret:ro, data-3:/data]", "volumes: [secret:/secret, data-3:/data]"},
 		{"volumes: [./compose/app.sh:/app.sh:ro]", "volumes: [./compose/app.sh:/app.sh:ro, secret:/secret:ro]"},
 		{"SIDELOCK_PEER_ADDR", "SIDELOCK_PEER"},
-		{`SIDELOCK_CLUSTER_SIZE: "3"`, `SIDELOCK_CLUSTER_SIZE: "2"`},
+		{`SIDELOCK_BOOTSTRAP_EXPECT: "3"`, `SIDELOCK_BOOTSTRAP_EXPECT: "2"`},
 	} {
 		if !strings.Contains(text, s.old) || len(checkCompose(t, strings.Replace(text, s.old, s.new, 1), f)) == 0 {
 			t.Errorf("%q instead of %q is not noticed", s.new, s.old)

@@ -10,13 +10,22 @@ import (
 )
 
 // docPages are the documentation pages that describe how to use the files in deploy/.
-var docPages = []string{"../../docs/kubernetes.md", "../../docs/operations.md"}
+var docPages = []string{
+	"../../docs/operations/cluster-membership.md",
+	"../../docs/operations/containers.md",
+	"../../docs/operations/deployment.md",
+	"../../docs/operations/kubernetes.md",
+	"../../docs/operations/monitoring.md",
+	"../../docs/operations/quorum-loss.md",
+	"../../docs/operations/split-brain.md",
+	"../../docs/operations/upgrading.md",
+}
 
 var (
 	testNameRE = regexp.MustCompile("`(Test[A-Z]\\w+)`")
 	testFuncRE = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 	envVarRE   = regexp.MustCompile(`SIDELOCK_[A-Z_]*[A-Z]`)
-	fileLinkRE = regexp.MustCompile(`\]\((\.\./deploy/[^)#]+)\)`)
+	fileLinkRE = regexp.MustCompile(`\]\((\.\./\.\./deploy/[^)#]+)\)`)
 )
 
 // TestDocs_ReferencesExist checks that the tests, files and environment variables mentioned in the documentation
@@ -42,7 +51,7 @@ func TestDocs_ReferencesExist(t *testing.T) {
 			}
 		}
 		for _, m := range fileLinkRE.FindAllStringSubmatch(text, -1) {
-			if _, err := os.Stat(filepath.Join("../../docs", m[1])); err != nil {
+			if _, err := os.Stat(filepath.Join(filepath.Dir(page), m[1])); err != nil {
 				t.Errorf("%s: %v", page, err)
 			}
 		}
@@ -67,9 +76,9 @@ func TestDockerfile_MatchesManifests(t *testing.T) {
 		}
 	}
 	for file, text := range map[string]string{
-		kubernetesDir + "/cronjob/job.yaml": "COPY --from=" + w.sidecar().Image + " /sidelock ",
-		nomadJobPath:                        fmt.Sprintf(`user   = "%d:%d"`, *c.RunAsUser, *c.RunAsGroup),
-		"../../docs/kubernetes.md":          "-- /sidelock status",
+		kubernetesDir + "/cronjob/job.yaml":   "COPY --from=" + w.sidecar().Image + " /sidelock ",
+		nomadJobPath:                          fmt.Sprintf(`user   = "%d:%d"`, *c.RunAsUser, *c.RunAsGroup),
+		"../../docs/operations/kubernetes.md": "-- /sidelock status",
 	} {
 		if !strings.Contains(readFile(t, file), text) {
 			t.Errorf("%s does not say %s", file, text)

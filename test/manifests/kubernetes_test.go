@@ -72,7 +72,7 @@ var mutations = []mutation{
 	{"flags", "statefulset", podTemplateFile, "args: [serve]", "args: [serve, --ephemeral]"},
 	{"probes", "statefulset", podTemplateFile, "value: :5627", "value: :5628"},
 	{"probes", "cronjob", podTemplateFile, "path: /livez", "path: /readyz"},
-	{"probes", "statefulset", podTemplateFile, `path: "/readyz?settled=1"`, "path: /readyz"},
+	{"probes", "statefulset", podTemplateFile, `path: "/readyz?stable=1"`, "path: /readyz"},
 	{"grace", "statefulset", "sidecar/pod.yaml", "terminationGracePeriodSeconds: 60", "terminationGracePeriodSeconds: 50"},
 	{"grace", "deployment", podTemplateFile, "value: 5s", "value: 25s"},
 	{"images", "statefulset", "sidecar/kustomization.yaml", "newTag: 1.0.0", "newTag: latest"},
@@ -102,14 +102,14 @@ var mutations = []mutation{
 	{"mesh", "cronjob", "sidecar/job.yaml", `skip-outbound-ports: "5626"`, `skip-outbound-ports: "5627"`},
 	{"mesh", "statefulset", "sidecar/pod.yaml", `excludeInboundPorts: "5626,5627"`, `excludeInboundPorts: "5626"`},
 	{"policy", "statefulset", networkPolicyFile, "port: 5626", "port: 5625"},
-	{"policy", "statefulset", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-group: web # includes the sidecars of jobs", "    - namespaceSelector: {}"},
+	{"policy", "statefulset", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-cluster: web # includes the sidecars of jobs", "    - namespaceSelector: {}"},
 	{"policy", "statefulset", networkPolicyFile, "matchLabels:\n          kubernetes.io/metadata.name: monitoring", "matchLabels: {} "},
 	{"policy", "statefulset", networkPolicyFile, "namespaceSelector:\n        matchLabels:\n          kubernetes.io/metadata.name: monitoring", "ipBlock: {cidr: 0.0.0.0/0} "},
 	{"budget", "deployment", "base/pdb.yaml", "maxUnavailable: 1", "maxUnavailable: 2"},
-	{"budget", "statefulset", "base/pdb.yaml", "sidelock-group: web", "sidelock-group: other"},
+	{"budget", "statefulset", "base/pdb.yaml", "sidelock-cluster: web", "sidelock-cluster: other"},
 	{"selectors", "statefulset", statefulSetFile, "name: web\n  volumeClaim", "name: other\n  volumeClaim"},
-	{"selectors", "monitored", "monitoring/podmonitor.yaml", "sidelock-group: web", "sidelock-group: other"},
-	{"selectors", "deployment", "base/service.yaml", "sidelock-member: auto", "sidelock-member: never"},
+	{"selectors", "monitored", "monitoring/podmonitor.yaml", "sidelock-cluster: web", "sidelock-cluster: other"},
+	{"selectors", "deployment", "base/service.yaml", "sidelock-role: auto", "sidelock-role: proxy"},
 	{"spread", "statefulset", podTemplateFile, "kubernetes.io/hostname", "kubernetes.io/os"},
 	{"spread", "deployment", podTemplateFile, "matchLabelKeys: [pod-template-hash]", ""},
 	{"first-start", "statefulset", statefulSetFile, "replicas: 3", "replicas: 2"},
@@ -119,7 +119,7 @@ var mutations = []mutation{
 	{"rollout", "statefulset", statefulSetFile, "whenScaled: Retain", "whenScaled: Delete"},
 	{"rollout", "statefulset", statefulSetFile, "maxUnavailable: 1", "maxUnavailable: 2"},
 	{"rollout", "deployment", deploymentFile, "maxUnavailable: 0", "maxUnavailable: 1"},
-	{"agent", "cronjob", "cronjob/job.yaml", "value: never", "value: auto"},
+	{"proxy", "cronjob", "cronjob/job.yaml", "value: proxy", "value: auto"},
 	{"cluster-name", "statefulset", podTemplateFile, "value: $(SERVICE)", "value: other"},
 	{"monitor", "monitored", "monitoring/podmonitor.yaml", "port: ops", "port: peer"},
 }
@@ -172,7 +172,7 @@ func TestBuildManifest_InvalidSchema_Fails(t *testing.T) {
 }
 
 // TestInitContainers_ListedAfterSidecar_KeepOrder checks that the application's init containers start after the
-// sidecar if they are listed as docs/kubernetes.md describes.
+// sidecar if they are listed as docs/operations/kubernetes.md describes.
 func TestInitContainers_ListedAfterSidecar_KeepOrder(t *testing.T) {
 	m, err := mutation{"", "statefulset", applicationFile, "      containers:\n",
 		"      initContainers:\n      - name: sidelock\n      - {name: migrate, image: web}\n      containers:\n"}.build(t)
@@ -215,7 +215,7 @@ func TestNamePrefix_EachVariant_FormsSeparateCluster(t *testing.T) {
 
 // Kubernetes does not evict a pod that is selected by two disruption budgets.
 func TestOverlay_FromDocs_SelectsOnlyOwnPods(t *testing.T) {
-	const labels = "labels: [{pairs: {sidelock-group: staging}, includeSelectors: true}]\n"
+	const labels = "labels: [{pairs: {sidelock-cluster: staging}, includeSelectors: true}]\n"
 	if !strings.Contains(readFile(t, docPages[0]), labels) {
 		t.Errorf("%s has another overlay", docPages[0])
 	}

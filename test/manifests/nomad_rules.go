@@ -38,9 +38,9 @@ func checkNomadJob(root *hclBlock, f serverFacts) (violations []string) {
 	if network.text("mode") != "bridge" || network.at("port", "api").values != nil || env.text("SIDELOCK_API_ADDR") != "" {
 		errorf("the API is not on a loopback of the allocation's own")
 	}
-	if size, err := strconv.Atoi(env.text("SIDELOCK_CLUSTER_SIZE")); err != nil || size > group.number("count") ||
+	if size, err := strconv.Atoi(env.text("SIDELOCK_BOOTSTRAP_EXPECT")); err != nil || size > group.number("count") ||
 		2*size <= group.number("count") {
-		errorf("--cluster-size is %d for %d copies", size, group.number("count"))
+		errorf("--bootstrap-expect is %d for %d copies", size, group.number("count"))
 	}
 	if u := group.at("update", ""); u.number("canary") != 1 || u.number("max_parallel") != 1 {
 		errorf("an update does not begin with one more, and go on one at a time")

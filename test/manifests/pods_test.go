@@ -176,7 +176,7 @@ func TestServe_RequiredSettingMissing_Fails(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	w := buildVariant(t, "deployment").workloads()[0]
-	for _, flag := range []string{"join", "cluster-size", "peer-secret-file"} {
+	for _, flag := range []string{"join", "bootstrap-expect", "peer-secret-file"} {
 		var env []string
 		for _, e := range c.variables(w, "web-x", "127.0.0.1:0") {
 			if !strings.HasPrefix(e, envForFlag(flag)+"=") {

@@ -39,7 +39,7 @@ func rules() []rule {
 		{"spread", perWorkload(checkTopologySpread)},
 		{"first-start", checkBootstrap},
 		{"rollout", checkRollout},
-		{"agent", checkJobIsProxy},
+		{"proxy", checkJobIsProxy},
 		{"cluster-name", perWorkload(checkClusterName)},
 		{"monitor", checkPodMonitor},
 		{"mesh", perWorkload(checkMeshExclusions)},

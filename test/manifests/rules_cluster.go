@@ -28,7 +28,7 @@ func selectorMatches(s *metav1.LabelSelector, on map[string]string) bool {
 }
 
 // member reports whether the sidecars of a workload can be Raft members.
-func (w workload) member() bool { return w.setting("member") != "never" }
+func (w workload) member() bool { return w.setting("role") != "proxy" }
 
 // checkSecret checks that only the sidecar mounts the peer secret, and that the secret can be rotated without a
 // restart.
@@ -96,7 +96,7 @@ func checkVolumes(m *manifest, _ serverFacts, errorf reportFunc) {
 // it.
 func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		for _, flag := range []string{"api-addr", "api-without-tls", "api-without-keys"} {
+		for _, flag := range []string{"api-addr", "api-insecure-no-tls", "api-insecure-no-auth"} {
 			if w.setting(flag) != "" {
 				errorf("%s: --%s is set", w.name, flag)
 			}
@@ -219,12 +219,12 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 				errorf("%s: the monitor %s does not find its pods", w.name, p.Name)
 			}
 		}
-		if label := w.pod.Labels["sidelock-member"]; (label == "auto") != w.member() {
-			errorf("%s: sidelock-member is %q", w.name, label)
+		if label := w.pod.Labels["sidelock-role"]; (label == "auto") != w.member() {
+			errorf("%s: sidelock-role is %q", w.name, label)
 		}
 		for _, s := range m.services {
 			if labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(w.pod.Labels)) != w.member() {
-				errorf("%s: the service %s finds agents, or does not find members", w.name, s.Name)
+				errorf("%s: the service %s finds proxies, or does not find members", w.name, s.Name)
 			}
 		}
 	}
@@ -234,9 +234,9 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 // clusters.
 func checkBootstrap(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		size, err := strconv.Atoi(w.setting("cluster-size"))
+		size, err := strconv.Atoi(w.setting("bootstrap-expect"))
 		if err != nil || w.member() && (size > w.replicas || size*2 <= w.replicas) {
-			errorf("%s: --cluster-size is %q for %d replicas", w.name, w.setting("cluster-size"), w.replicas)
+			errorf("%s: --bootstrap-expect is %q for %d replicas", w.name, w.setting("bootstrap-expect"), w.replicas)
 		}
 	}
 	for _, s := range m.statefulSets {
@@ -276,7 +276,7 @@ const minReadySeconds = 10
 func checkJobIsProxy(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		if job := w.kind == "CronJob"; job == w.member() {
-			errorf("%s: --member is %q", w.name, w.setting("member"))
+			errorf("%s: --role is %q", w.name, w.setting("role"))
 		}
 	}
 }

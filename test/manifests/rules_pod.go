@@ -50,7 +50,7 @@ func checkProbes(w workload, errorf reportFunc) {
 	for _, p := range []struct {
 		what, path string
 		probe      *corev1.Probe
-	}{{"startup", "/readyz", c.StartupProbe}, {"readiness", "/readyz?settled=1", c.ReadinessProbe},
+	}{{"startup", "/readyz", c.StartupProbe}, {"readiness", "/readyz?stable=1", c.ReadinessProbe},
 		{"liveness", "/livez", c.LivenessProbe}} {
 		if p.probe == nil || p.probe.HTTPGet == nil {
 			errorf("%s: no %s probe", w.name, p.what)

@@ -36,17 +36,17 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 	queries = append(queries,
 		`max(increase(sidelock_raft_term[1m])) > 0`,
 		`count(sidelock_role{role="voter"} == 1) == 3`,
-		`sum(increase(sidelock_leases_ended_total{reason="expired"}[1m])) > 0`,
-		`sum(increase(sidelock_leases_ended_total{reason="released"}[1m])) > 0`,
+		`sum(increase(sidelock_grants_ended_total{reason="expired"}[1m])) > 0`,
+		`sum(increase(sidelock_grants_ended_total{reason="released"}[1m])) > 0`,
 		`sum(increase(sidelock_grants_total{kind="election"}[1m])) > 0`,
-		`sum(increase(sidelock_name_grants_total{name="deploy-waited"}[1m])) > 0`,
-		`sum(increase(sidelock_name_leases_ended_total{name="deploy-forgotten", reason="expired"}[1m])) > 0`,
-		`max(sidelock_name_waiters{name="deploy-queue"}) == 1`, `count(sidelock_name_holders{kind="election", name="chief"}) == 3`,
+		`sum(increase(sidelock_resource_grants_total{name="deploy-waited"}[1m])) > 0`,
+		`sum(increase(sidelock_resource_grants_ended_total{name="deploy-forgotten", reason="expired"}[1m])) > 0`,
+		`max(sidelock_resource_waiters{name="deploy-queue"}) == 1`, `count(sidelock_resource_holders{kind="election", name="chief"}) == 3`,
 		`sum(sidelock_holds{state="holding"}) == 1`, `sum(sidelock_holds{state="waiting"}) == 1`, `sum(sidelock_streams) == 2`,
-		`max(sidelock_leases) / max(sidelock_leases_limit) > 0`, `max(sidelock_state_bytes) / max(sidelock_state_bytes_limit) > 0`,
-		`min(sidelock_data_size_bytes - sidelock_data_free_bytes) > 0`,
-		`max(sidelock_round_undone_seconds{name="nightly"}) == 0`,
-		`max(sidelock_replica_age_seconds) < 5`, `min(sidelock_ready) == 1`)
+		`max(sidelock_leases) / max(sidelock_leases_limit) > 0`, `max(sidelock_state_bytes) / max(sidelock_state_limit_bytes) > 0`,
+		`min(sidelock_filesystem_size_bytes - sidelock_filesystem_free_bytes) > 0`,
+		`max(sidelock_round_overdue_seconds{name="nightly"}) == 0`,
+		`max(sidelock_replica_staleness_seconds) < 5`, `min(sidelock_ready) == 1`)
 	load := newLoadGenerator(t, cluster)
 	for deadline := time.Now().Add(waitTimeout); len(queries) > 0; {
 		load.runIteration()
@@ -134,7 +134,7 @@ func (p *prometheus) wantAlerts() {
 }
 
 // forceElection pauses the Raft leader until the cluster has elected another one.
-func forceElection(t *testing.T, cluster *chaos.Group) {
+func forceElection(t *testing.T, cluster *chaos.Cluster) {
 	t.Helper()
 	old := cluster.Leader()
 	old.Pause()

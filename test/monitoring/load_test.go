@@ -11,17 +11,17 @@ import (
 // loadGenerator simulates applications so that every dashboard panel has data.
 type loadGenerator struct {
 	t          *testing.T
-	cluster    *chaos.Group
+	cluster    *chaos.Cluster
 	iterations int
 }
 
 // newLoadGenerator sets up a permanent holder, a waiter queued behind it, and a completed nightly job.
-func newLoadGenerator(t *testing.T, cluster *chaos.Group) *loadGenerator {
+func newLoadGenerator(t *testing.T, cluster *chaos.Cluster) *loadGenerator {
 	t.Helper()
 	cluster.Nodes[0].Hold("/v1/locks/deploy-queue").Await(waitTimeout, "held")
 	cluster.Nodes[1].Hold("/v1/locks/deploy-queue").Await(waitTimeout, "queued")
-	job := cluster.Nodes[2].Post("/v1/locks/nightly", "round", "tonight", "next", "24h").Want(t, 201).Body.Lease
-	cluster.Nodes[2].Delete("/v1/locks/nightly", "lease", job, "exit", "0").Want(t, 200)
+	job := cluster.Nodes[2].Post("/v1/locks/nightly", "round", "tonight", "next_run_in", "24h").Want(t, 201).Body.Lease
+	cluster.Nodes[2].Delete("/v1/locks/nightly", "lease", job, "exit_code", "0").Want(t, 200)
 	return &loadGenerator{t: t, cluster: cluster}
 }
 

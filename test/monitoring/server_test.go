@@ -23,7 +23,7 @@ type prometheus struct {
 
 // startPrometheus starts a server that scrapes the cluster several times a second and evaluates the alerts. The
 // kernel chooses all ports.
-func startPrometheus(t *testing.T, cluster *chaos.Group, program string) *prometheus {
+func startPrometheus(t *testing.T, cluster *chaos.Cluster, program string) *prometheus {
 	t.Helper()
 	var targets []string
 	for _, n := range cluster.Nodes {

@@ -87,7 +87,7 @@ func testWithBugs(t *testing.T, pkg string, bugs []*mutant, flags ...string) (st
 	return string(out), err
 }
 
-var searchTimeout = flag.Duration("search", 15*time.Minute, "how long the random search may take to find each mutant")
+var searchTimeout = flag.Duration("simulate", 15*time.Minute, "how long the random search may take to find each mutant")
 
 // TestSearch_FindsMutant logs how long the simulation in package raftnode needs to find each of simulationMutants.
 func TestSearch_FindsMutant(t *testing.T) {
@@ -106,9 +106,9 @@ var seedLine = regexp.MustCompile(`seed \d+; repeat it with.*`)
 // mustBeFound runs the simulation with the mutants until it fails. Each run uses different seeds.
 func mustBeFound(t *testing.T, bugs []*mutant, within time.Duration) {
 	begin := time.Now()
-	out, err := testWithBugs(t, "./raftnode", bugs, "-test.run=^TestSearch$",
-		"-test.timeout="+(within+time.Minute).String(), "-search="+within.String(),
-		fmt.Sprint("-search-seed=", rand.Uint32()))
+	out, err := testWithBugs(t, "./raftnode", bugs, "-test.run=^TestSimulation$",
+		"-test.timeout="+(within+time.Minute).String(), "-simulate="+within.String(),
+		fmt.Sprint("-simulate-seed=", rand.Uint32()))
 	if err == nil {
 		t.Fatalf("not found within %v", within)
 	}

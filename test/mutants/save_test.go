@@ -5,7 +5,7 @@ var saveBugs = []mutant{
 	{"save: a late copy undoes the next call", "client/value.go", ", \"version\": {strconv.FormatUint(version, 10)}", "", "./client", "TestSave_ResponseLost_DelayedDuplicateIsHarmless"},
 	{"save: the work continues when the cluster reports that the lock is lost", "client/value.go", "\t\tg.cancel(err)\n", "", "./client", "TestSave_GrantLost_CancelsContext"},
 	{"save: a program that is asked to stop cannot save", "client/value.go", "errors.Is(cause, ErrLost) || errors.Is(cause, ErrReleased)", "cause != nil", "./client", "TestSave_DuringShutdown_Succeeds"},
-	{"save: a write to a full cluster is retried repeatedly", "client/retry.go", " && errorCode(err) != api.ValuesFull", " && errorCode(err) != api.ValueChanged", "./client", "TestSave_QuotaExceeded_FailsFast"},
+	{"save: a write to a full cluster is retried repeatedly", "client/retry.go", " && errorCode(err) != api.CodeValueQuotaExceeded", " && errorCode(err) != api.ValueChanged", "./client", "TestSave_QuotaExceeded_FailsFast"},
 	{"value: a script writes without its token", "cli/value.go", "	for _, held := range strings.Fields(c.env[heldVar])", "	return 0, nil\n	for _, held := range strings.Fields(c.env[heldVar])", "./cli", "TestValue_UnderLock_DefaultsNameAndToken"},
 	{"value: an outer lock is written without its token", "cli/value.go", "parts[1] == lock", "false", "./cli", "TestValue_UnderLock_DefaultsNameAndToken"},
 	{"value: import replaces newer values", "cli/value_export.go", "&& !i.Overwrite", "&& false", "./cli", "TestValue_ExportImport"},

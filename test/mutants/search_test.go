@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// simulationMutants lists the mutants that TestSearch in package raftnode finds without a known seed. Where a second
+// simulationMutants lists the mutants that TestSimulation in package raftnode finds without a known seed. Where a second
 // layer of defense hides a bug, the entry also names the mutant that removes that layer.
 var simulationMutants = [][]string{
-	{"guard 17: what is committed is compared again"},
-	{"guard 18: votes go by the voter's own configuration"},
-	{"guard 18: pre-votes go by the voter's own configuration"},
-	{"guard 15: a reverted machine continues with its in-memory state"},
+	{"snapshot boundary: committed entries are compared again"},
+	{"votes by term and log: votes depend on the voter's configuration"},
+	{"votes by term and log: pre-votes depend on the voter's configuration"},
+	{"disk rollback: a reverted machine continues with its in-memory state"},
 	{"recovery: a member that was not notified never learns of it"},
 	{"members: changed without asking who would vote"},
 	{"members: removed without asking who is left", "members: changed without asking who would vote"},
@@ -21,10 +21,10 @@ var simulationMutants = [][]string{
 	{"withdraw: a lock that is given back is reported as held"},
 	{"status: a dead voter delays the others"},
 	{"broken link: no other route to the Raft leader is tried"},
-	{"guard 23: the log after a snapshot is not kept"},
+	{"compaction floor: the log after a snapshot is not kept"},
 	{"bootstrap: agents do not learn that their cluster has shut down"},
 	{"lend: a lent connection is not used"},
-	{"guard 24: a Raft leader that commits nothing does not step down"},
+	{"stalled leader: a Raft leader that commits nothing does not step down"},
 	{"broken link: a route that loses large packets is kept"},
 	{"members: a reachable voter that does not replicate is kept"},
 }

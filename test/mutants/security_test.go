@@ -4,7 +4,7 @@ package mutants
 var securityBugs = []mutant{
 	{"log: a reader that hangs stops the sidecar", "cli/serve.go", "log = newLogger(lines,", "log = newLogger(c.stderr,", "./test/chaos", "TestLog_PipeFull_DoesNotBlockService"},
 	{"wall: a prefix matches in the middle of a word", "httpapi/keys/key.go", "return ok && (rest == \"\" || strings.IndexByte(delimiters, rest[0]) >= 0)", "return ok && (rest == \"\" || rest != \"\")", "./httpapi/keys", "."},
-	{"wall: a broken access file is half taken", "httpapi/keys/file.go", "return keys, errors.Join(errs...)", "return keys, nil", "./httpapi/keys", "."},
+	{"wall: a broken auth file is half taken", "httpapi/keys/file.go", "return keys, errors.Join(errs...)", "return keys, nil", "./httpapi/keys", "."},
 	{"wall: a removed key stays valid for open requests", "httpapi/keys/ring.go", "\t\t\told.cancel()\n", "\t\t\t_ = old.cancel\n", "./httpapi/keys", "."},
 	{"wall: errors of YAML are repeated with the key in them", "httpapi/keys/file.go", "cmp.Or(line, \"the file\")", "cmp.Or(err.Error(), line)", "./httpapi/keys", "."},
 	{"wall: names are not looked at", "httpapi/auth.go", "given && !req.key.AllowsName(name) {", "given && !req.key.AllowsName(name) && false {", "./httpapi", "TestAuth_AccessMatrix_ReturnsExpectedResponses"},

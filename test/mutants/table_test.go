@@ -77,18 +77,19 @@ var nodeBugs = []mutant{
 	{"renewals rejected under load", "raftnode/internal/replica/queue.go", "!r.Priority && q.len() >= queueLimit,", "q.len() >= queueLimit,", "./raftnode/internal/replica", "."},
 }
 
-// Each of these mutants removes one workaround for a fault in hashicorp/raft.
+// Each of these mutants removes one workaround for a fault in hashicorp/raft. The part of the name before the colon is
+// the heading of the workaround in docs/internals/raft-workarounds.md.
 var workaroundBugs = []mutant{
-	{"guard 1: heartbeats wait behind StoreLogs", "internal/peer/inbox.go", "\tif !busy || time.Since(since) > StoreStallTimeout {", "\tif true || !busy || time.Since(since) > StoreStallTimeout {", "./internal/peer", "."},
-	{"guard 1: heartbeats acknowledged forever", "internal/peer/inbox.go", "\tif !busy || time.Since(since) > StoreStallTimeout {", "	if !busy || time.Since(since) < 0 {", "./internal/peer", "."},
-	{"guard 2: commit index not clamped", "internal/peer/append_entries.go", "	req := clampCommit(args, s.cfg.Store.Durable())\n", "	req := args\n", "./internal/peer", "."},
-	{"guard 3: earlier responses confirm", "raftnode/internal/replica/verify_leader.go", "acks[s.ID] > after", "acks[s.ID] > 0*after", "./raftnode", "."},
-	{"guard 3: nonvoters confirm", "raftnode/internal/replica/verify_leader.go", "		if s.Suffrage != raft.Voter {\n			continue\n		}\n", "\t\tif s.Suffrage != raft.Voter {\n\t\t\tif acks[s.ID] > after {\n\t\t\t\tacked++\n\t\t\t}\n\t\t\tcontinue\n\t\t}\n", "./raftnode/internal/replica", "TestHasQuorumAcks_CountsOnlyVoters|TestVerifyLeader_RaftShutDown_LeaksNoGoroutine|TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount"},
-	{"guard 5: pipelining", "internal/peer/transport.go", "		MaxRPCsInFlight: 1,\n", "", "./internal/peer", "."},
-	{"guard 8: a question that raft forgets is waited for", "raftnode/internal/replica/verify_leader.go", "failOnShutdown(m.Raft.VerifyLeader(), m.down)", "m.Raft.VerifyLeader()", "./raftnode/internal/replica", "TestVerifyLeader_RaftShutDown_LeaksNoGoroutine"},
-	{"guard 8: a batched apply channel", "raftnode/internal/replica/timing.go", "c.BatchApplyCh = false", "c.BatchApplyCh = true", "./raftnode/internal/replica", "TestRaftConfig"},
-	{"guard 9: raft's own back-off", "internal/peer/append_entries.go", "!s.waitToRetry(id, args.Term, failures) {", "true {", "./internal/peer", "."},
-	{"guard 11: checksum of term and vote skipped", "internal/store/record.go", "	case sum != rec.Checksum:", "	case sum != rec.Checksum && rec.File != raftFile:", "./internal/store", "TestFindState_BitFlipped_NeverReturnsWrongTerm"},
+	{"heartbeat race: heartbeats wait behind StoreLogs", "internal/peer/inbox.go", "\tif !busy || time.Since(since) > StoreStallTimeout {", "\tif true || !busy || time.Since(since) > StoreStallTimeout {", "./internal/peer", "."},
+	{"heartbeat race: heartbeats acknowledged forever", "internal/peer/inbox.go", "\tif !busy || time.Since(since) > StoreStallTimeout {", "	if !busy || time.Since(since) < 0 {", "./internal/peer", "."},
+	{"commit index: it is not clamped", "internal/peer/append_entries.go", "	req := clampCommit(args, s.cfg.Store.Durable())\n", "	req := args\n", "./internal/peer", "."},
+	{"leader verification: earlier responses confirm", "raftnode/internal/replica/verify_leader.go", "acks[s.ID] > after", "acks[s.ID] > 0*after", "./raftnode", "."},
+	{"leader verification: non-voters confirm", "raftnode/internal/replica/verify_leader.go", "		if s.Suffrage != raft.Voter {\n			continue\n		}\n", "\t\tif s.Suffrage != raft.Voter {\n\t\t\tif acks[s.ID] > after {\n\t\t\t\tacked++\n\t\t\t}\n\t\t\tcontinue\n\t\t}\n", "./raftnode/internal/replica", "TestHasQuorumAcks_CountsOnlyVoters|TestVerifyLeader_RaftShutDown_LeaksNoGoroutine|TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount"},
+	{"pipelining: it is enabled", "internal/peer/transport.go", "		MaxRPCsInFlight: 1,\n", "", "./internal/peer", "."},
+	{"futures at shutdown: VerifyLeader is awaited after shutdown", "raftnode/internal/replica/verify_leader.go", "failOnShutdown(m.Raft.VerifyLeader(), m.down)", "m.Raft.VerifyLeader()", "./raftnode/internal/replica", "TestVerifyLeader_RaftShutDown_LeaksNoGoroutine"},
+	{"futures at shutdown: BatchApplyCh is enabled", "raftnode/internal/replica/timing.go", "c.BatchApplyCh = false", "c.BatchApplyCh = true", "./raftnode/internal/replica", "TestRaftConfig"},
+	{"retries: raft's own backoff is used", "internal/peer/append_entries.go", "!s.waitToRetry(id, args.Term, failures) {", "true {", "./internal/peer", "."},
+	{"term checksum: it is not verified", "internal/store/record.go", "	case sum != rec.Checksum:", "	case sum != rec.Checksum && rec.File != raftFile:", "./internal/store", "TestFindState_BitFlipped_NeverReturnsWrongTerm"},
 	{"wal: checksum of an entry skipped", "internal/store/wal/format.go", "entrySize(b) != int64(len(b)) || byteOrder.Uint32(b) != crc32.Checksum(b[4:], castagnoli)", "entrySize(b) != int64(len(b))", "./internal/store/wal", "BitFlipped"},
 	{"wal: no sync", "internal/store/wal/write.go", "\tif !deferSync {\n\t\tif err := l.sync(); err != nil {\n\t\t\treturn err\n\t\t}\n\t}\n", "", "./internal/store/wal", "AfterCrash"},
 	{"wal: two batches without a sync", "internal/store/wal/write.go", "	if err := l.sync(); err != nil {\n		return err\n	}\n	size := batchSize", "	size := batchSize", "./internal/store/wal", "AfterCrash"},
@@ -108,5 +109,5 @@ var workaroundBugs = []mutant{
 	{"wal: the rest of a torn write stays", "internal/store/wal/open.go", "	clear(rest)\n", "", "./internal/store/wal", "AfterCrash"},
 	{"fsync off", "internal/store/bolt.go", "		NoFreelistSync: true,\n", "		NoFreelistSync: true,\n		NoSync:         true,\n", "./internal/store", "SyncEach"},
 	{"fsync error ignored", "internal/store/failstop.go", "\t\treturn f.report(fileError(file, op.read, err))\n", "		return nil\n", "./internal/store", "."},
-	{"guard 12: any node at the address will do", "internal/peer/hello.go", "\tcase h.Target != self.NodeID:\n", "	case h.Target == \"\":\n", "./internal/peer", "."},
+	{"reused address: any node at the address is accepted", "internal/peer/hello.go", "\tcase h.Target != self.NodeID:\n", "	case h.Target == \"\":\n", "./internal/peer", "."},
 }

@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	recipesPage   = "docs/recipes.md"
-	apiPage       = "docs/api.md"
-	fencingPage   = "docs/fencing.md"
-	languagesPage = "docs/languages.md"
-	tourPage      = "docs/tour.md"
+	recipesPage   = "docs/guides/recipes.md"
+	apiPage       = "docs/guides/http-api.md"
+	electionPage  = "docs/guides/leader-election.md"
+	fencingPage   = "docs/concepts/fencing.md"
+	languagesPage = "docs/guides/other-languages.md"
+	tourPage      = "docs/getting-started/quickstart.md"
 
 	devBlock = "```console dev" // opens a block with the output of `sidelock dev`
 
@@ -42,7 +43,7 @@ func readExamples(t *testing.T) map[string]string {
 	return texts
 }
 
-var nameOnPage = regexp.MustCompile(`(?:v1/(?:locks|elections)/|--lock |with-lock\.sh |sidelock elect )([a-z]+)`)
+var nameOnPage = regexp.MustCompile(`(?:v1/(?:locks|elections)/|sidelock run |with-lock\.sh |sidelock elect )([a-z]+)`)
 
 // A reader may try the pages in sequence on one cluster, where a lock from an earlier page may still be held.
 func TestPages_UseDistinctResourceNames(t *testing.T) {
@@ -81,11 +82,13 @@ var exampleHeader = regexp.MustCompile(`^(#!.*\n)?(#|//|--) [A-Z].*\.\n(#|//|--)
 var indent = regexp.MustCompile(`(?m)^ +`)
 
 // TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API page's other
-// console blocks are run by test/chaos, and its key file is parsed by the tests of httpapi/keys.
+// console blocks are run by test/chaos, its auth file is parsed by the tests of httpapi/keys, and Go blocks are run by
+// the tests of package client. The sh, crontab and haproxy blocks need a production environment and are not run.
 func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	texts := slices.Collect(maps.Values(readExamples(t)))
 	for path, elsewhere := range map[string][]string{
-		recipesPage: nil, languagesPage: nil, tourPage: {devBlock}, fencingPage: nil, apiPage: {"```console", "```yaml"},
+		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy"}, languagesPage: nil,
+		tourPage: {devBlock, "```sh"}, fencingPage: nil, apiPage: {"```console", "```yaml", "```sh"},
 	} {
 		for _, s := range readPage(t, path).snippets {
 			part := func(text string) bool {
@@ -111,7 +114,7 @@ func TestScripts_NoServerSet_UseDefaultPort(t *testing.T) {
 
 // TestFencingPage_SQL_MatchesExampleFile compares the page with the file that the recipe runs.
 func TestFencingPage_SQL_MatchesExampleFile(t *testing.T) {
-	_, after, _ := strings.Cut(readText(t, "docs/fencing.md"), "```sql\n")
+	_, after, _ := strings.Cut(readText(t, fencingPage), "```sql\n")
 	page, _, _ := strings.Cut(after, "```")
 	if example := readText(t, "examples/fence.sql"); page == "" || !strings.HasSuffix(example, page) {
 		t.Errorf("the page has\n%s\nand examples/fence.sql has\n%s", page, example)

@@ -140,12 +140,12 @@ func TestComposeApp_SidecarRestarts_KeepsLeadership(t *testing.T) {
 	}
 	cluster := chaos.Start(t, 3)
 	term := openTerminal(t, cluster, "NAME=web-0", "APP="+app)
-	const leads = `web-0 is in charge: …"token":1763846400000041,…`
+	const leads = `web-0 is the leader: …"token":1763846400000041,…`
 	term.do(`sh "$APP" &`, leads)
 	term.do(`NAME=web-1 SIDELOCK_SERVER=http://localhost:5635 sh "$APP" &`)
 	cluster.Nodes[0].Kill()
 	cluster.Nodes[0].Start()
-	term.await("web-0 is connected to no sidecar, and not in charge", leads)
+	term.await("web-0 is disconnected from the sidecar and is not leading", leads)
 }
 
 // A script that receives SIGKILL cannot stop its command, but the command must still exit.

@@ -19,6 +19,6 @@ func TestProcessOrder_HolderPaused_OneWorkerFinishes(t *testing.T) {
 	term.do(`pay() { exec ./process-order.sh 17 sh -c 'echo "paying $0"; kill -STOP $PPID'; }`)
 	term.do("FENCING_TOKEN=$(token) pay & first=$!", "paying order-17")
 	term.do("FENCING_TOKEN=$(token) pay & second=$!", "paying order-17")
-	term.do("kill -CONT $first; wait $first", "order 17: a later holder has it")
+	term.do("kill -CONT $first; wait $first", "order 17: taken over by a newer lock holder")
 	term.do("kill -CONT $second; wait $second", "order 17: done")
 }

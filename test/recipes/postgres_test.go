@@ -19,10 +19,10 @@ const postgresTimeout = 60 * time.Second // for startup and for shutdown
 
 var sqlBlock = regexp.MustCompile("(?s)```sql\n(.*?)```")
 
-// TestFencingPage_SQL_RejectsStaleToken runs the function of docs/fencing.md, then the transaction of the README.
+// TestFencingPage_SQL_RejectsStaleToken runs the function of the fencing page, then the transaction of the README.
 func TestFencingPage_SQL_RejectsStaleToken(t *testing.T) {
 	t.Parallel()
-	function := sqlBlock.FindStringSubmatch(readText(t, "docs/fencing.md"))
+	function := sqlBlock.FindStringSubmatch(readText(t, fencingPage))
 	readme := sqlBlock.FindStringSubmatch(readText(t, "README.md"))
 	if function == nil || readme == nil {
 		t.Fatal("a page has no SQL")

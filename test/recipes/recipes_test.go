@@ -37,6 +37,13 @@ func TestAPIPage_Streams_OutputMatches(t *testing.T) {
 	runPage(t, readPage(t, apiPage), 7)
 }
 
+// TestElectionPage_OutputMatches runs the terminal blocks of the leader election guide. Each block uses its own
+// election.
+func TestElectionPage_OutputMatches(t *testing.T) {
+	t.Parallel()
+	runPage(t, readPage(t, electionPage), 5)
+}
+
 func runPage(t *testing.T, p page, atLeast int) {
 	if len(p.blocks) < atLeast {
 		t.Fatalf("%s: only %d terminals: are the blocks still marked with %s?", p.path, len(p.blocks), terminalBlock)
@@ -48,7 +55,7 @@ func runPage(t *testing.T, p page, atLeast int) {
 		if b.uses("psql") {
 			env = startPostgres(t)
 		}
-		if b.uses("sidelock run") {
+		if b.uses("sidelock ") {
 			env = append(env, pathWithSidelock())
 		}
 		openTerminal(t, cluster, env...).runBlock(b)
@@ -100,8 +107,8 @@ func TestMigrationPage_Crontabs_AreMutuallyExclusive(t *testing.T) {
 	cluster := chaos.Start(t, 1)
 	term := openTerminal(t, cluster, pathWithSidelock())
 	const job = "/opt/report/nightly.sh"
-	lines := regexp.MustCompile(`(?m)^    0 3 \* \* \*  (.*`+job+`) +# `).FindAllStringSubmatch(
-		readText(t, "docs/migration.md"), -1)
+	lines := regexp.MustCompile(`(?m)^0 3 \* \* \*  (.*`+job+`) +# `).FindAllStringSubmatch(
+		readText(t, "docs/guides/migration.md"), -1)
 	if len(lines) != 3 {
 		t.Fatalf("%d lines for a crontab, not one before, one during and one after it", len(lines))
 	}

@@ -22,8 +22,8 @@ func TestResumeScript_HolderPaused_NextHolderResumes(t *testing.T) {
 	term.do("lose", "released")
 	term.do("take")
 	term.do("./resume.sh 6 echo second: row", "second: row 4", "second: row 5", "second: row 6")
-	term.do("sidelock value set 'of the next run'")
+	term.do("sidelock value set paused 'of the next run'")
 	term.do("kill -CONT $first; wait $first; echo $?",
 		"sidelock value set: nothing was written: lock paused is no longer held with token …, and the value …", "76")
-	term.do("sidelock value get; echo", "of the next run")
+	term.do("sidelock value get paused; echo", "of the next run")
 }

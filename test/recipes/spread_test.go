@@ -23,7 +23,7 @@ func runCandidate(ctx context.Context, t *testing.T, n *chaos.Node, election str
 	}
 	defer c.Close()
 	for ctx.Err() == nil {
-		l, err := c.Campaign(ctx, election, "", client.HoldOptions{})
+		l, err := c.Campaign(ctx, election, "", client.LeaseOptions{})
 		if err != nil {
 			continue
 		}

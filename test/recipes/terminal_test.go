@@ -49,7 +49,7 @@ const doneMarker = "== done =="
 // terminal is a bash process that runs a page's commands in a copy of examples/.
 type terminal struct {
 	t             *testing.T
-	cluster       *chaos.Group
+	cluster       *chaos.Cluster
 	dir           string // a copy of examples/
 	home          string // holds the harness's own files
 	bindings      *bindings
@@ -64,7 +64,7 @@ type terminal struct {
 
 // openTerminal starts a terminal with the additional environment variables in env. It is closed when the test
 // finishes.
-func openTerminal(t *testing.T, cluster *chaos.Group, env ...string) *terminal {
+func openTerminal(t *testing.T, cluster *chaos.Cluster, env ...string) *terminal {
 	t.Helper()
 	testenv.Require(t, "bash", "curl", "jq", "python3", "openssl", "pgrep", "setpriv", "setsid", "timeout")
 	term := &terminal{t: t, cluster: cluster, dir: t.TempDir(), home: t.TempDir(), bindings: newBindings(),
@@ -285,7 +285,7 @@ func (term *terminal) awaitDone(s step) {
 
 // ignoredLines matches lines that may appear any number of times: keepalives, and bash's messages about killed jobs.
 var ignoredLines = regexp.MustCompile(
-	`"event":"(alive|queued|standby)"|^event: (alive|queued|standby)$|^id: \d+\.\d+$|bash: line \d+: +\d+ Killed `)
+	`"event":"(keepalive|queued|standby)"|^event: (keepalive|queued|standby)$|^id: \d+\.\d+$|bash: line \d+: +\d+ Killed `)
 
 const anyLines = "…" // on a page, skips output up to the next expected line, even across commands
 

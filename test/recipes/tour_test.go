@@ -91,7 +91,7 @@ func devOutputOnPage(t *testing.T, p page) string {
 
 // startDev runs `sidelock dev` on free ports and compares its output with the page. It returns the cluster, with the
 // Raft leader as the last node, and the leader.
-func startDev(t *testing.T, p page) (*chaos.Group, devNode) {
+func startDev(t *testing.T, p page) (*chaos.Cluster, devNode) {
 	t.Helper()
 	dev := exec.Command(chaos.Binary(), "dev", "--base-port", "0", "--log-level", "error", "--restart-after", "1h")
 	dev.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
@@ -129,7 +129,7 @@ func startDev(t *testing.T, p page) (*chaos.Group, devNode) {
 		t.Errorf("dev prints\n%s\nthe page has\n%s", printed, onPage)
 	}
 	others, leader := parseDevNodes(t, printed)
-	cluster := &chaos.Group{}
+	cluster := &chaos.Cluster{}
 	for _, n := range append(others, leader) {
 		cluster.Nodes = append(cluster.Nodes, &chaos.Node{Name: n.name, API: n.api})
 	}

@@ -9,5 +9,5 @@
 //	cd test/ui && go test ./...
 //	cd test/ui && go test -run Pictures -pictures ../../docs/ui
 //
-// The second command regenerates the screenshots in docs/ui.md.
+// The second command regenerates the screenshots in docs/operations/web-ui.md.
 package ui

@@ -24,7 +24,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-var pictures = flag.String("pictures", "", "write the pictures of docs/ui.md into this directory")
+var pictures = flag.String("pictures", "", "write the pictures of docs/operations/web-ui.md into this directory")
 
 // maxPictureBytes limits the size of a screenshot to keep the repository small.
 const maxPictureBytes = 150 << 10
@@ -80,7 +80,7 @@ func (v screenshot) take(t *testing.T, p *page) {
 	p.do(chromedp.EmulateViewport(v.width, v.height, chromedp.EmulateScale(v.scale)),
 		chromedp.Navigate(p.origin+"/ui"+v.query))
 	p.shows("body", v.shows)
-	p.shows("#link", "live")
+	p.shows("#connection", "live")
 	p.holds("document.querySelector('#feed').textContent.includes('disconnected')") // the longest word fits on one line
 	p.holds("[...document.querySelectorAll('#feed .event')].every(e => e.offsetHeight < 30)")
 	p.holds("document.documentElement.scrollWidth <= innerWidth")
@@ -134,7 +134,7 @@ func populateCluster(t *testing.T, n, other *chaos.Node) {
 		return at.Post("/v1/locks/"+name, append([]string{"owner", owner, "ttl", ttl}, more...)...).Want(t, 201)
 	}
 	stuck := take(other, "billing:invoices", "billing-7f9c-2", "1h")
-	n.Admin("DELETE", fmt.Sprintf("/v1/locks/billing:invoices/holders/%d", stuck.Body.Token), "reason",
+	n.Admin("DELETE", fmt.Sprintf("/v1/locks/billing:invoices/holders/%d", stuck.Body.Token), "message",
 		"stuck since noon, ticket 4711", "immediate", "true").Want(t, 200)
 	take(other, "billing:invoices", "billing-7f9c-4", "1s")
 	chaos.Until(t, renderTimeout, "a lease to expire", func() error {
@@ -144,7 +144,7 @@ func populateCluster(t *testing.T, n, other *chaos.Node) {
 		return nil
 	})
 	take(n, "billing:invoices", "billing-7f9c-0", "90s", "metadata.run", "2026-11", "metadata.commit", "4f2a9c1")
-	take(n, "nightly-report", "cron@db-2", "10m", "round", "2026-12-22T03:00", "next", "12h")
+	take(n, "nightly-report", "cron@db-2", "10m", "round", "2026-12-22T03:00", "next_run_in", "12h")
 	take(other, "cache.warm", "web-3", "40s")
 	for _, owner := range []string{"job-11", "job-12", "job-13"} {
 		take(n, "import.slots", owner, "2m", "limit", "3")

@@ -44,14 +44,14 @@ func generateHistory(t *testing.T, n *chaos.Node, length time.Duration) {
 			switch end {
 			case "released":
 				n.Delete("/v1/locks/"+name, "lease", held.Body.Lease)
-			case "forced":
-				n.Admin("DELETE", fmt.Sprintf("/v1/locks/%s/holders/%d", name, held.Body.Token), "reason",
+			case "force_released":
+				n.Admin("DELETE", fmt.Sprintf("/v1/locks/%s/holders/%d", name, held.Body.Token), "message",
 					"stuck since noon, ticket 4711", "immediate", "true")
 			}
 		})
 	}
 	act(0, "reports:nightly", "cron@db-1", "released", 12)
-	act(6, "reports:nightly", "cron@db-2", "forced", 38)
+	act(6, "reports:nightly", "cron@db-2", "force_released", 38)
 	act(18, "reports:nightly", "cron@db-3", "held", 60)
 	act(2, "shop:checkout", "billing-0", "released", 9)
 	act(13, "shop:checkout", "billing-1", "lost", 30)
@@ -70,30 +70,30 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	generateHistory(t, n, 10*time.Second)
 	p := openPage(t, n)
-	mustEvaluate[any](p, "document.querySelector('#view-past').click()")
+	mustEvaluate[any](p, "document.querySelector('#view-history').click()")
 	p.holds("location.search === '?view=past'")
 	bars := func(name string) string {
-		return "[...document.querySelectorAll('#lock-past .line[aria-label=\"" + name +
+		return "[...document.querySelectorAll('#lock-history .line[aria-label=\"" + name +
 			"\"] .bar')].map(b => b.className.slice(4) + ' ' + b.innerText).join()"
 	}
-	p.holds(bars("reports:nightly") + " === 'released cron@db-1,forced cron@db-2,held cron@db-3'")
+	p.holds(bars("reports:nightly") + " === 'released cron@db-1,force_released cron@db-2,held cron@db-3'")
 	p.holds(bars("shop:checkout") + " === 'released billing-0,lost billing-1,released billing-2,held billing-0'")
 	p.holds(bars("shop:export") + " === 'expired loader-7f9c,released loader-b20d,held loader-c1a4'")
-	p.shows("#lock-past .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
+	p.shows("#lock-history .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
 	// The wait is drawn directly before its grant, and the grant directly after the previous one.
 	p.holds(`(() => {
-		const [first, second] = document.querySelectorAll('#lock-past .line[aria-label="reports:nightly"] .bar');
+		const [first, second] = document.querySelectorAll('#lock-history .line[aria-label="reports:nightly"] .bar');
 		const [wait, bar] = [second.querySelector('i'), second.querySelector('a')].map((e) => e.getBoundingClientRect());
 		const before = first.querySelector('a').getBoundingClientRect();
 		return wait.width > 10 && Math.abs(wait.right - bar.left) < 2 && Math.abs(bar.left - before.right) < 4;
 	})()`)
 
 	// Tab focuses the latest grant of a lock, and the arrow keys move to the others.
-	mustEvaluate[any](p, "document.querySelector('#lock-past .line[aria-label=\"reports:nightly\"] p a').focus()")
+	mustEvaluate[any](p, "document.querySelector('#lock-history .line[aria-label=\"reports:nightly\"] p a').focus()")
 	p.press(kb.Tab)
-	p.shows("#lock-past .said", "cron@db-3 has held it for", "had waited 3.")
+	p.shows("#lock-history .caption", "cron@db-3 has held it for", "had waited 3.")
 	p.press(kb.ArrowLeft)
-	p.shows("#lock-past .said", "cron@db-2 held it for", "forced", "stuck since noon, ticket 4711")
+	p.shows("#lock-history .caption", "cron@db-2 held it for", "force_released", "stuck since noon, ticket 4711")
 	p.press(kb.Enter)
 	p.shows("#detail-title", "reports:nightly")
 	p.holds("document.querySelectorAll('#detail .bar').length === 3")
@@ -112,7 +112,7 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 
 	mustEvaluate[any](p, "document.querySelector('#search').focus()")
 	p.press("exp nightly")
-	p.holds("document.querySelectorAll('#lock-past .line').length === 2")
+	p.holds("document.querySelectorAll('#lock-history .line').length === 2")
 	mustEvaluate[any](p, "document.querySelector('#earlier').click()")
 	p.holds("new URLSearchParams(location.search).has('until') && !document.querySelector('#later').disabled")
 	mustEvaluate[any](p, "history.back()")

@@ -31,16 +31,16 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	here, other := g.Others(leader)[0], g.Others(leader)[1]
 	p := openPage(t, here, sidecarDownErrors...)
 	p.shows("#headline", "Healthy: 3 voters; survives the loss of 1 voter")
-	p.shows("#dots li[data-health=healthy]:has(.also:not(:empty))", leader.Name, "Raft leader")
-	p.shows("#link", "live")
+	p.shows("#dots li[data-health=healthy]:has(.secondary:not(:empty))", leader.Name, "Raft leader")
+	p.shows("#connection", "live")
 	p.holds("document.querySelectorAll('#member-rows tr').length === 3")
 	p.shows("#member-rows", leader.Name, "Voter, Raft leader", "healthy", "this sidecar")
 
 	held := other.Post("/v1/locks/deploy", "owner", "web-0", "ttl", "60s").Want(t, 201)
 	p.shows(rowSelector("lock", "deploy"), "web-0", strconv.FormatUint(held.Body.Token, 10))
-	left := p.text(rowSelector("lock", "deploy") + " .left")
+	left := p.text(rowSelector("lock", "deploy") + " .time-left")
 	chaos.Until(t, renderTimeout, "the time that is left to run down", func() error {
-		if now := p.text(rowSelector("lock", "deploy") + " .left"); now == left {
+		if now := p.text(rowSelector("lock", "deploy") + " .time-left"); now == left {
 			return fmt.Errorf("it is %s", now)
 		}
 		return nil
@@ -50,7 +50,7 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	var next chaos.Answer
 	wait.Go(func() { next = here.Post("/v1/locks/deploy", "owner", "web-1", "wait", "60s", "ttl", "60s") })
 	p.holds(`document.querySelector("` + rowSelector("lock", "deploy") + `").lastChild.textContent === '1'`)
-	p.shows("#kept-rows", "deploy", "web-1", "queued at position 1")
+	p.shows("#client-rows", "deploy", "web-1", "queued at position 1")
 	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "deploy")+" a`).click()")
 	p.shows("#detail", "deploy", "Waiting, in queue order", "web-1")
 	mustEvaluate[any](p, "document.querySelector('.force summary').click()")
@@ -62,69 +62,69 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	}
 	p.shows(rowSelector("lock", "deploy"), "web-1", strconv.FormatUint(next.Body.Token, 10))
 	p.shows("#feed", "released\ndeploy web-0", "granted\ndeploy web-1")
-	p.shows("#detail .past:last-child", "released", "granted")
+	p.shows("#detail .history:last-child", "released", "granted")
 
 	hold := here.Hold("/v1/locks/import", "owner", "loader", "ttl", "5s")
 	hold.Await(renderTimeout, "held")
-	p.shows("#kept-rows", "import", "loader", "held")
+	p.shows("#client-rows", "import", "loader", "held")
 	forced := here.Get("/v1/locks/import").Want(t, 200).Body.Holders[0].Token
 	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "import")+" a`).click()")
 	p.shows("#detail-title", "import")
-	here.Admin("DELETE", fmt.Sprintf("/v1/locks/import/holders/%d", forced), "reason", "stuck since noon").Want(t, 200)
-	p.shows("#detail", "Recent losses", "forced", "stuck since noon")
-	p.shows("#kept-lost", "forced import loader", "stuck since noon", "token "+strconv.FormatUint(forced, 10))
+	here.Admin("DELETE", fmt.Sprintf("/v1/locks/import/holders/%d", forced), "message", "stuck since noon").Want(t, 200)
+	p.shows("#detail", "Recent losses", "force released", "stuck since noon")
+	p.shows("#clients-lost", "force_released import loader", "stuck since noon", "token "+strconv.FormatUint(forced, 10))
 	here.Post("/v1/elections/scheduler", "owner", "web-0", "value", "10.0.0.1:8080", "ttl", "60s").Want(t, 201)
 	other.Post("/v1/elections/scheduler", "owner", "web-1", "value", "10.0.0.2:8080", "ttl", "60s").Want(t, 201)
 	p.shows(rowSelector("election", "scheduler"), "web-0", "10.0.0.1:8080", "1")
 
 	leader.Kill()
-	p.shows("#headline", "At risk: one more voter failure will cause quorum loss")
-	p.shows("#because", leader.Name+" is unreachable")
+	p.shows("#headline", "Degraded: one more voter failure will cause quorum loss")
+	p.shows("#health-details", leader.Name+" is unreachable")
 	p.shows("#dots li[data-health=unreachable]", leader.Name, "unreachable")
-	p.shows("#member-rows tr.away", leader.Name, "unreachable")
-	p.shows("#group-count", "1 unreachable")
+	p.shows("#member-rows tr.unhealthy", leader.Name, "unreachable")
+	p.shows("#cluster-count", "1 unreachable")
 	p.shows("#feed", "cluster\n"+leader.Name+" is unreachable", "cluster\n"+g.Leader().Name+" is the Raft leader")
-	p.shows("#announce", "At risk: one more voter failure will cause quorum loss")
+	p.shows("#announce", "Degraded: one more voter failure will cause quorum loss")
 	other.Post("/v1/locks/after", "owner", "web-2", "ttl", "60s").Want(t, 201)
 	p.shows(rowSelector("lock", "after"), "web-2")
 
 	here.Pause()
-	p.shows("#link", "no response for")
+	p.shows("#connection", "no response for")
 	here.Resume()
-	p.shows("#link", "live")
+	p.shows("#connection", "live")
 
 	here.Kill()
-	p.shows("#link", "disconnected for")
+	p.shows("#connection", "disconnected for")
 	p.shows("#headline", here.Name+" is not responding")
-	p.shows("#member-rows tr:has(.also:not(:empty))", here.Name, "unreachable")
+	p.shows("#member-rows tr:has(.secondary:not(:empty))", here.Name, "unreachable")
 	here.Start()
-	p.shows("#link", "live")
-	p.shows("#headline", "At risk: one more voter failure will cause quorum loss")
+	p.shows("#connection", "live")
+	p.shows("#headline", "Degraded: one more voter failure will cause quorum loss")
 	other.Post("/v1/locks/again", "owner", "web-3", "ttl", "60s").Want(t, 201)
 	p.shows("#feed", "granted\nagain web-3")
 
 	here.Hold("/v1/locks/backup", "owner", "db-1", "ttl", "8s").Await(renderTimeout, "held")
-	p.shows("#kept-rows", "backup", "held")
+	p.shows("#client-rows", "backup", "held")
 	other.Kill()
-	p.shows("#headline", "Stopped: 1 of 3 voters reachable; quorum requires 2")
-	p.shows("#kept-rows", "backup", "in jeopardy: ")
-	p.shows("#kept-count", "1 in jeopardy")
+	p.shows("#headline", "Unavailable: 1 of 3 voters reachable; quorum requires 2")
+	p.shows("#client-rows", "backup", "in jeopardy: ")
+	p.shows("#clients-count", "1 in jeopardy")
 	p.shows("#lock-rows", "again", "web-3")
 
 	// The remaining TTL is measured in cluster time, which has now stopped. The displayed value must not change,
 	// however often the page refreshes it.
-	p.shows("#because", "Locks and elections below are", "paused")
-	p.shows("#link", "connected, data is", "old")
+	p.shows("#health-details", "Locks and elections below are", "paused")
+	p.shows("#connection", "connected, data is", "old")
 	mustEvaluate[any](p, `window.shown = {left: new Set(), ages: new Set()};
 		setInterval(() => {
-			shown.left.add(document.querySelector("`+rowSelector("lock", "again")+` .left").innerText);
-			shown.ages.add(document.querySelector("#because").innerText);
+			shown.left.add(document.querySelector("`+rowSelector("lock", "again")+` .time-left").innerText);
+			shown.ages.add(document.querySelector("#health-details").innerText);
 		}, 50)`)
 	p.holds("shown.ages.size >= 4")
 	if left := mustEvaluate[string](p, "[...shown.left].join()"); strings.Contains(left, ",") {
 		t.Errorf("time ran while it stood still: %s", left)
 	}
-	p.shows("#kept-lost", "expired backup db-1", "could not be renewed: ") // known only to this node, not to the cluster
+	p.shows("#clients-lost", "expired backup db-1", "could not be renewed: ") // known only to this node, not to the cluster
 }
 
 const xssPayload = `<img src=x onerror="window.hostile=1"><script>window.hostile=1</script>`
@@ -141,16 +141,16 @@ func TestPage_UntrustedText_IsEscaped(t *testing.T) {
 	elements := mustEvaluate[int](p, "document.querySelectorAll('img, script').length")
 	p.shows(rowSelector("lock", "a"), xssPayload)
 	p.shows(rowSelector("election", "b"), xssPayload)
-	p.shows("#kept-rows", xssPayload)
+	p.shows("#client-rows", xssPayload)
 	for _, kind := range []string{"lock", "election"} {
 		name := map[string]string{"lock": "a", "election": "b"}[kind]
 		mustEvaluate[any](p, "document.querySelector(`"+rowSelector(kind, name)+" a`).click()")
 		p.shows("#detail-title", name)
 		p.shows("#detail", xssPayload, "token")
 	}
-	n.Admin("DELETE", fmt.Sprintf("/v1/locks/a/holders/%d", held.Body.Token), "reason", xssPayload, "immediate",
+	n.Admin("DELETE", fmt.Sprintf("/v1/locks/a/holders/%d", held.Body.Token), "message", xssPayload, "immediate",
 		"true").Want(t, 200)
-	p.shows("#feed", "forced\na", xssPayload)
+	p.shows("#feed", "force released\na", xssPayload)
 	if now := mustEvaluate[int](p, "document.querySelectorAll('img, script').length"); now != elements {
 		t.Errorf("%d elements of those kinds, there were %d", now, elements)
 	}
@@ -167,21 +167,21 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 		0o600); err != nil {
 		t.Fatal(err)
 	}
-	n := chaos.Plan(t, 1, "--api-access-file", file).Nodes[0]
+	n := chaos.Plan(t, 1, "--api-auth-file", file).Nodes[0]
 	n.Start()
 	n.AwaitReady()
 	n.Admin("POST", "/v1/locks/web.a", "owner", "web-0", "ttl", "60s").Want(t, 201)
 	n.Admin("POST", "/v1/locks/other", "owner", "web-0", "ttl", "60s").Want(t, 201)
 	p := openPage(t, n, "401", "403")
-	p.holds("document.querySelector('#ask-key').open")
-	p.shows("#link", "needs an API key")
+	p.holds("document.querySelector('#key-dialog').open")
+	p.shows("#connection", "needs an API key")
 
 	p.press("not-a-key" + kb.Enter) // the key input has the focus
-	p.shows("#key-wrong", "Unknown API key")
+	p.shows("#key-error", "Unknown API key")
 	p.press(apiKey + kb.Enter)
 	p.shows(rowSelector("lock", "web.a"), "web-0")
-	p.shows("#link", "live")
-	p.holds("!document.querySelector('#ask-key').open")
+	p.shows("#connection", "live")
+	p.holds("!document.querySelector('#key-dialog').open")
 	if shown := p.text("#lock-rows"); strings.Contains(shown, "other") {
 		t.Errorf("the key reaches %q", shown)
 	}
@@ -208,12 +208,12 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 	p.holds("late.includes(401)")
 	n.Admin("POST", "/v1/locks/web.b", "owner", "web-1", "ttl", "60s").Want(t, 201)
 	p.shows(rowSelector("lock", "web.b"), "web-1")
-	if mustEvaluate[bool](p, "document.querySelector('#ask-key').open") {
+	if mustEvaluate[bool](p, "document.querySelector('#key-dialog').open") {
 		t.Error("it asks for a key that it has")
 	}
 
-	mustEvaluate[any](p, "document.querySelector('#forget').click()")
-	p.holds("document.querySelector('#ask-key')?.open && sessionStorage.length === 0")
+	mustEvaluate[any](p, "document.querySelector('#forget-key').click()")
+	p.holds("document.querySelector('#key-dialog')?.open && sessionStorage.length === 0")
 }
 
 // TestPage_KeyboardOnly_IsUsable also checks that pagination and search keep the page usable with thousands of locks.
@@ -269,14 +269,14 @@ func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
 func TestPage_HiddenTabs_ReleaseConnections(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	first := openPage(t, n)
-	first.shows("#link", "live")
+	first.shows("#connection", "live")
 	n.Post("/v1/locks/before", "owner", "web-0", "ttl", "10m").Want(t, 201)
 	first.shows("#feed", "granted\nbefore web-0")
 	last := first
 	for range 7 {
 		last.inSight(false)
 		last = first.beside(n)
-		last.shows("#link", "live")
+		last.shows("#connection", "live")
 	}
 	n.Post("/v1/locks/meanwhile", "owner", "web-1", "ttl", "10m").Want(t, 201)
 	last.shows("#feed", "granted\nmeanwhile web-1")
@@ -308,15 +308,15 @@ func TestFeed_StreamErrorOrGap_IsReported(t *testing.T) {
 		p.inSight(false)
 		p.inSight(true)
 	}
-	streams(429, `{"status": 429, "code": "sidecar_full", "detail": "this sidecar has its limit of open streams"}`)
-	p.shows("#feed-trouble", "This sidecar has its limit of open streams (sidecar_full)")
-	p.shows("#link", "live")
+	streams(429, `{"status": 429, "code": "too_many_requests", "detail": "this sidecar has its limit of open streams"}`)
+	p.shows("#feed-error", "This sidecar has its limit of open streams (too_many_requests)")
+	p.shows("#connection", "live")
 	p.shows("#feed", "granted\na web-0")
 
 	streams(200, `{"event":"state","index":9,"locks":[],"elections":[],"more":true}`+"\n"+
 		`{"event":"state","id":"10.0","index":9,"locks":[],"elections":[],"more":false}`+"\n")
 	p.shows("#feed", "Events are missing here: the sidecar no longer retains them.\n", "granted\na web-0")
-	p.holds("document.querySelector('#feed-trouble').hidden")
+	p.holds("document.querySelector('#feed-error').hidden")
 	// The state spanned several messages, and the page needs none of it. It requests only later events instead, and
 	// accepts the state if it is sent again.
 	granted := n.Get("/v1/locks/a").Want(t, 200).Body.Index
@@ -350,7 +350,7 @@ func TestFeed_HoveredOrFocused_Pauses(t *testing.T) {
 func TestPage_ServerVersionChanges_Reloads(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
-	p.shows("#link", "live")
+	p.shows("#connection", "live")
 	mustEvaluate[any](p, `{
 		const real = fetch;
 		window.before = true;
@@ -363,7 +363,7 @@ func TestPage_ServerVersionChanges_Reloads(t *testing.T) {
 		};
 	}`)
 	p.holds("window.before === undefined")
-	p.shows("#link", "live")
+	p.shows("#connection", "live")
 }
 
 // TestEmptyPage_CurlExample_AcquiresLock runs the command that the page shows when there are no locks.
@@ -371,12 +371,12 @@ func TestEmptyPage_CurlExample_AcquiresLock(t *testing.T) {
 	testenv.Require(t, "curl")
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
-	p.shows("#first-curl", "curl -d ttl=60s http://"+n.API+"/v1/locks/my-lock")
-	if out, err := exec.Command("sh", "-c", p.text("#first-curl")).CombinedOutput(); err != nil {
+	p.shows("#example-curl", "curl -d ttl=60s http://"+n.API+"/v1/locks/my-lock")
+	if out, err := exec.Command("sh", "-c", p.text("#example-curl")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	p.shows("#lock-rows", "my-lock")
-	p.holds("document.querySelector('#first').hidden")
+	p.holds("document.querySelector('#empty-state').hidden")
 }
 
 func TestDetail_LockHasValue_ShowsVersionAndSize(t *testing.T) {
@@ -424,7 +424,7 @@ func TestForcedRelease_DisplayedCommands_FreeLock(t *testing.T) {
 		if output := run(commands[0]); !strings.Contains(output, "free when the holder releases it, in 59m") {
 			t.Errorf("%s\n%s", commands[0], output)
 		}
-		p.shows("#detail .tag", "forced")
+		p.shows("#detail .tag", "force_released")
 		if output := run(commands[1]); !strings.Contains(output, "free now") {
 			t.Errorf("%s\n%s", commands[1], output)
 		}
@@ -468,7 +468,7 @@ func TestDetail_ManyHoldersAndWaiters_TruncatesLists(t *testing.T) {
 	p.holds(
 		"document.querySelectorAll('.holders > li').length === 100 && document.querySelectorAll('.queue > li').length === 100")
 	p.holds("document.querySelector('.queue').scrollHeight > document.querySelector('.queue').clientHeight + 1000")
-	p.holds("document.querySelector('#group').getBoundingClientRect().top < innerHeight")
+	p.holds("document.querySelector('#cluster').getBoundingClientRect().top < innerHeight")
 }
 
 // TestPage_OnProxy_ShowsClusterState checks the page of a proxy. Having no replica is normal and must not be reported
@@ -476,18 +476,18 @@ func TestDetail_ManyHoldersAndWaiters_TruncatesLists(t *testing.T) {
 func TestPage_OnProxy_ShowsClusterState(t *testing.T) {
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
-	proxy := g.Add("web-7", append([]string{"--member", "never", "--cluster-size", "1"}, chaos.Join(n)...)...)
+	proxy := g.Add("web-7", append([]string{"--role", "proxy", "--bootstrap-expect", "1"}, chaos.Join(n)...)...)
 	proxy.Start()
 	proxy.AwaitReady()
 	// These requests are expected to fail without a Raft leader, unlike those with consistency=local.
 	p := openPage(t, proxy, "v1/locks?page_size=1000)", "v1/elections?page_size=1000)")
-	p.shows("#member-rows", "web-7", "Agent")
+	p.shows("#member-rows", "web-7", "Proxy")
 	n.Post("/v1/locks/a", "owner", "web-0", "ttl", "10m").Want(t, 201)
 	p.shows(rowSelector("lock", "a"), "web-0")
 	p.shows("#feed", "granted\na web-0")
 	n.Pause()
 	p.shows("#notice", "No Raft leader")
-	p.shows("#because", "Locks and elections below are")
+	p.shows("#health-details", "Locks and elections below are")
 	p.shows(rowSelector("lock", "a"), "web-0")
 }
 

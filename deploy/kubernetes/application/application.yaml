@@ -7,8 +7,8 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: web
-        sidelock-group: web # selected by the NetworkPolicy and the PodMonitor
-        sidelock-member: auto # selected by the Service and the PodDisruptionBudget
+        sidelock-cluster: web # selected by the NetworkPolicy and the PodMonitor
+        sidelock-role: auto # selected by the Service and the PodDisruptionBudget
     spec:
       automountServiceAccountToken: false # the sidecar does not need it; your application may
       containers:

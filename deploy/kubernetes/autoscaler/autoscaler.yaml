@@ -4,7 +4,7 @@ metadata:
   name: web
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}
-  minReplicas: 3 # must be at least SIDELOCK_CLUSTER_SIZE
+  minReplicas: 3 # must be at least SIDELOCK_BOOTSTRAP_EXPECT
   maxReplicas: 10
   metrics:
   - type: Resource

@@ -1,5 +1,5 @@
 # Like ../deployment, but an autoscaler controls the replica count. If the Deployment already exists, transfer ownership
-# of the replicas field first; see docs/kubernetes.md.
+# of the replicas field first; see docs/operations/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

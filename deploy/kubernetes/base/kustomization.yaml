@@ -14,6 +14,6 @@ secretGenerator:
   files:
   - peer.secret
   options:
-    # Sidecars reload the file when it changes (docs/security.md). A hash suffix would trigger a rolling restart
-    # instead, during which some sidecars would not have the new secret yet.
+    # Sidecars reload the file when it changes (docs/operations/security.md). A hash suffix would trigger a rolling
+    # restart instead, during which some sidecars would not have the new secret yet.
     disableNameSuffixHash: true

@@ -8,13 +8,13 @@ metadata:
 spec:
   podSelector:
     matchLabels:
-      sidelock-group: web
+      sidelock-cluster: web
   policyTypes: [Ingress]
   ingress:
   - from:
     - podSelector:
         matchLabels:
-          sidelock-group: web # includes the sidecars of jobs
+          sidelock-cluster: web # includes the sidecars of jobs
     ports:
     - port: 5626
       protocol: TCP

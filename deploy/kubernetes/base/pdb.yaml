@@ -7,5 +7,5 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      sidelock-group: web
-      sidelock-member: auto
+      sidelock-cluster: web
+      sidelock-role: auto

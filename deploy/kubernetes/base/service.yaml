@@ -8,9 +8,9 @@ spec:
   # Sidecars must discover each other before any of them is ready.
   publishNotReadyAddresses: true
   selector:
-    sidelock-group: web
+    sidelock-cluster: web
     # Excludes the sidecars of jobs, because every address must respond during bootstrap.
-    sidelock-member: auto
+    sidelock-role: auto
   ports:
   - name: peer # naming the port also creates SRV records
     port: 5626

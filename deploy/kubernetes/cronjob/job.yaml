@@ -1,4 +1,4 @@
-# The job and its sidecar's settings.
+# This patch defines the job's container and configures its sidecar.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -10,23 +10,24 @@ spec:
         metadata:
           labels:
             app.kubernetes.io/name: nightly
-            sidelock-group: web
-            sidelock-member: never
+            sidelock-cluster: web
+            sidelock-role: proxy
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
           initContainers:
           - name: sidelock
             env:
-            - {name: SIDELOCK_MEMBER, value: never}
-            - {name: SIDELOCK_EPHEMERAL, value: "true"} # leave the cluster on exit instead of showing as missing for 15 minutes
+            - {name: SIDELOCK_ROLE, value: proxy}
+            # Leave the cluster on exit instead of being reported as missing for 15 minutes.
+            - {name: SIDELOCK_EPHEMERAL, value: "true"}
           containers:
           - name: nightly
             # Your job's image. It must contain sidelock: `COPY --from=sidelock:1.0.0 /sidelock /usr/local/bin/`
             image: nightly:1.0.0
             # If the lock is lost, the job is stopped before another job can acquire it. A replacement pod waits until
             # the old pod releases the lock or its lease expires.
-            command: [sidelock, run, --lock, nightly, --wait, 5m, --]
+            command: [sidelock, run, nightly, --wait, 5m, --]
             args: [sh, -c, 'echo "token $FENCING_TOKEN"']
             securityContext:
               runAsNonRoot: true

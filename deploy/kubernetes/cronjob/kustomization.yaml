@@ -1,6 +1,6 @@
 # A job that uses an application's sidelock cluster. Apply ../statefulset or ../deployment first, in the same namespace.
-# In an overlay with namePrefix, list both directories. The job's sidecar is a proxy (role "agent"): it runs only as
-# long as the job and never votes.
+# In an overlay with namePrefix, list both directories. The job's sidecar is a proxy: it runs only as long as the job
+# and never votes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# Suits most applications and needs no volumes. If all pods stop at the same time, all locks are lost. Use
+# This overlay suits most applications and needs no volumes. If all pods stop at the same time, all locks are lost. Use
 # ../statefulset to preserve them.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

@@ -8,7 +8,7 @@ spec:
     spec:
       containers:
       - name: leader-elector
-        image: sidelock:1.0.0 # was leader-elector:0.5
+        image: sidelock:1.0.0 # replaces leader-elector:0.5
         command: [/sidelock, kubernetes-elector]
         args:
         - --election=example

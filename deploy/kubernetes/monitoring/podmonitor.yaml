@@ -5,7 +5,7 @@ metadata:
 spec:
   selector:
     matchLabels:
-      sidelock-group: web
+      sidelock-cluster: web
   podMetricsEndpoints:
   - port: ops
     path: /metrics

@@ -13,8 +13,8 @@ spec:
         config.linkerd.io/skip-inbound-ports: "5626,5627"
         config.linkerd.io/skip-outbound-ports: "5626"
     spec:
-      # 30 s for the application plus 27 s for the sidecar: 5 s to drain, 15 s to leave with --ephemeral, 7 s to shut
-      # down.
+      # This allows 30 s for the application and 27 s for the sidecar, which needs up to 5 s to drain, 15 s to leave the
+      # cluster with --ephemeral, and 7 s to shut down.
       terminationGracePeriodSeconds: 60
       # Otherwise a Service named sidelock-… would inject environment variables with the SIDELOCK_ prefix.
       enableServiceLinks: false

@@ -7,8 +7,8 @@ metadata:
     config.kubernetes.io/local-config: "true"
 template:
   spec:
-    # An init container with restartPolicy Always is a native sidecar (Kubernetes 1.29): it starts before the application, stops
-    # after it, and does not keep a Job running.
+    # An init container with restartPolicy Always is a native sidecar (Kubernetes 1.29): it starts before the
+    # application, stops after it, and does not keep a Job running.
     initContainers:
     - name: sidelock
       image: sidelock
@@ -17,8 +17,8 @@ template:
       env:
       - name: SIDELOCK_NODE
         valueFrom: {fieldRef: {fieldPath: metadata.name}}
-      # The Kubernetes node's zone. Pods do not have this label before Kubernetes 1.35; without it, each sidecar is
-      # treated as a separate zone.
+      # This is the zone of the Kubernetes node. Pods do not have this label before Kubernetes 1.35; without it, each
+      # sidecar is treated as a separate zone.
       - name: SIDELOCK_ZONE
         valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
       # Use a subdirectory of the volume, so that the data directory can be renamed.
@@ -41,9 +41,9 @@ template:
       - name: SIDELOCK_JOIN
         value: dns:$(SERVICE):5626
       # Must be more than half of the initial replica count. Do not change it when you scale.
-      - name: SIDELOCK_CLUSTER_SIZE
+      - name: SIDELOCK_BOOTSTRAP_EXPECT
         value: "3"
-      # Set this to "existing" after a recovery; see docs/kubernetes.md.
+      # Set this to "existing" after a recovery; see docs/operations/kubernetes.md.
       - name: SIDELOCK_CLUSTER_STATE
         value: new
       # This can be short because the application has already exited. Locks that it did not release expire after their
@@ -66,19 +66,19 @@ template:
       # During a rolling update, this probe waits up to a minute for a voter that the update has stopped. After that the
       # pod stays ready, so that a lock outage does not take the application out of service.
       readinessProbe:
-        httpGet: {path: "/readyz?settled=1", port: ops}
+        httpGet: {path: "/readyz?stable=1", port: ops}
         periodSeconds: 5
       livenessProbe:
         httpGet: {path: /livez, port: ops}
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 6
-        terminationGracePeriodSeconds: 5 # a hung sidecar gains nothing from more time
+        terminationGracePeriodSeconds: 5 # a hung sidecar will not shut down gracefully
       resources:
         requests:
           cpu: 100m # an idle sidecar uses 20m, the Raft leader 50m
           memory: 64Mi
-        # Enough for the default cluster limits. Do not set a CPU limit: a throttled sidecar misses heartbeats.
+        # This covers the default cluster limits. Do not set a CPU limit: a throttled sidecar misses heartbeats.
         limits:
           memory: 256Mi
       securityContext:
@@ -106,10 +106,10 @@ template:
     - topologyKey: topology.kubernetes.io/zone
       maxSkew: 1
       whenUnsatisfiable: ScheduleAnyway
-      labelSelector: {matchLabels: {sidelock-group: web}}
+      labelSelector: {matchLabels: {sidelock-cluster: web}}
       matchLabelKeys: [pod-template-hash]
     - topologyKey: kubernetes.io/hostname
       maxSkew: 1
       whenUnsatisfiable: ScheduleAnyway
-      labelSelector: {matchLabels: {sidelock-group: web}}
+      labelSelector: {matchLabels: {sidelock-cluster: web}}
       matchLabelKeys: [pod-template-hash]

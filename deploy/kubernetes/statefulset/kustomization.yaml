@@ -1,5 +1,5 @@
 # An application whose sidecars have persistent volumes, so locks survive a restart of all pods. Update it only while
-# all pods are ready; see docs/kubernetes.md.
+# all pods are ready; see docs/operations/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -8,7 +8,7 @@ spec:
   # Start all pods in parallel, because the first cannot become ready until the others are running.
   podManagementPolicy: Parallel
   # During a rolling update, wait 10 s after each pod so that the cluster can stabilize. Some Kubernetes releases ignore
-  # this; see docs/kubernetes.md.
+  # this; see docs/operations/kubernetes.md.
   minReadySeconds: 10
   updateStrategy:
     type: RollingUpdate

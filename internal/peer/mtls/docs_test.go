@@ -11,7 +11,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const securityPage = "../../../docs/security.md"
+const securityPage = "../../../docs/operations/security.md"
 
 // This test runs every script on the page in order and connects nodes using the resulting credentials.
 func TestSecurityDocs_Scripts_ProduceWorkingCredentials(t *testing.T) {

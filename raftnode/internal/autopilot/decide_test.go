@@ -85,12 +85,12 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"a voter that is silent for a moment is waited for", parseMembers("av*", "bv", "cv?", "ds", "es"), parseProxies("f"), Step{}},
 		{"a dead one is replaced", parseMembers("av*", "bv", "cv!", "ds", "es"), nil, Step{Promote: "d"}},
 		{"and demoted when its successor votes", parseMembers("av*", "bv", "cv!", "dv", "es"), nil, Step{Demote: "c"}},
-		{"a dead non-voter is replaced by an agent", parseMembers("av*", "bv", "dv", "cs!", "es"), parseProxies("f"), Step{Add: "f"}},
+		{"a dead non-voter is replaced by a proxy", parseMembers("av*", "bv", "dv", "cs!", "es"), parseProxies("f"), Step{Add: "f"}},
 		{"a voter whose log is behind for a moment is waited for", parseMembers("av*", "bv", "cv|", "ds", "es"), nil, Step{}},
 		{"one whose log comes no nearer is replaced", parseMembers("av*", "bv", "cv^", "ds", "es"), nil, Step{Promote: "d"}},
 		{"and demoted when its successor votes", parseMembers("av*", "bv", "cv^", "dv", "es"), nil, Step{Demote: "c"}},
 		{"and does not vote again before it has caught up", parseMembers("av*", "bv!", "dv", "cs^", "es^"), nil, Step{}},
-		{"a stuck non-voter is not replaced by an agent, which could get stuck too", parseMembers("av*", "bv", "dv", "cs^", "es^"),
+		{"a stuck non-voter is not replaced by a proxy, which could get stuck too", parseMembers("av*", "bv", "dv", "cs^", "es^"),
 			parseProxies("f"), Step{}},
 		{"a stuck voter stays if no non-voter has caught up", parseMembers("av*", "bv", "cv^", "ds^", "es~"), nil, Step{}},
 		{"or if there is none", parseMembers("av*", "bv", "cv^"), nil, Step{}},
@@ -112,11 +112,11 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"then removed", parseMembers("av*", "bv", "dv", "cs>"), nil, Step{Remove: []string{"c"}}},
 		{"a leaving voter waits for a non-voter to catch up", parseMembers("av*", "bv", "cv>", "ds~"), nil, Step{}},
 		{"but not for long", parseMembers("av*", "bv", "cv<", "ds~"), nil, Step{Demote: "c"}},
-		{"and for an agent that can become one", parseMembers("av*", "bv", "cv>"), parseProxies("d"), Step{Add: "d"}},
+		{"and for a proxy that can become one", parseMembers("av*", "bv", "cv>"), parseProxies("d"), Step{Add: "d"}},
 		{"a leaving voter does not wait if there is no replacement", parseMembers("av*", "bv", "cv>"), nil, Step{Demote: "c"}},
 		{"nor for one that would not vote, for of two nodes only one does", parseMembers("av*", "bv>", "cv>", "ds"), nil,
 			Step{Demote: "b"}},
-		{"be it an agent", parseMembers("av*", "bv>"), parseProxies("d"), Step{Demote: "b", Add: "d"}},
+		{"be it a proxy", parseMembers("av*", "bv>"), parseProxies("d"), Step{Demote: "b", Add: "d"}},
 		{"a Raft leader that leaves hands over first", parseMembers("av*>", "bv", "cv"), nil, Step{Transfer: true}},
 		{"the last voter never goes", parseMembers("av*>"), nil, Step{}},
 		{"nor the last but one that is dead", parseMembers("av*>", "bv!"), nil, Step{}},
@@ -128,7 +128,7 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"zones: the new voter comes from the emptiest", parseMembers("av*x", "bvy", "cv!z", "dsx", "esz"), nil, Step{Promote: "e"}},
 		{"zones: a crowded one is relieved", parseMembers("av*x", "bvx", "cvy", "dsz"), nil, Step{Promote: "d"}},
 		{"zones: by the one too many", parseMembers("av*x", "bvx", "cvy", "dvz"), nil, Step{Demote: "b"}},
-		{"zones: the agent too", parseMembers("av*x", "bvy", "cvy"), parseProxies("dx", "ez"), Step{Add: "e"}},
+		{"zones: the proxy too", parseMembers("av*x", "bvy", "cvy"), parseProxies("dx", "ez"), Step{Add: "e"}},
 		{"zones: rebalancing is immediate", parseMembers("av*x", "bvx", "cvy", "dsz1"), nil, Step{Promote: "d"}},
 		{"disks: a non-voter with a disk replaces a voter without one", parseMembers("av*", "bv", "cve", "ds"), nil, Step{Promote: "d"}},
 		{"disks: which is demoted then", parseMembers("av*", "bve", "cv", "dv"), nil, Step{Demote: "b"}},
@@ -143,11 +143,11 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"disks: and hands over", parseMembers("av*e", "bv", "cv", "dv"), nil, Step{Transfer: true}},
 		{"disks: the other voter without one goes before it", parseMembers("av*e", "bv", "cve", "dv"), nil, Step{Demote: "c"}},
 		{"disks: the surplus non-voter without a disk is removed", parseMembers("av*", "bv", "cv", "dse", "es", "fs"), nil, Step{Remove: []string{"d"}}},
-		{"disks: an agent with a disk replaces a non-voter without one", parseMembers("av*", "bv", "cv", "dse", "es"), parseProxies("fe", "g"),
+		{"disks: a proxy with a disk replaces a non-voter without one", parseMembers("av*", "bv", "cv", "dse", "es"), parseProxies("fe", "g"),
 			Step{Add: "g"}},
 		{"disks: and is not too many where it can vote", parseMembers("av*", "bv", "cve", "ds", "es", "fs1"), parseProxies("g"),
 			Step{Promote: "d"}},
-		{"one that is alive but not reached is soon an agent again", parseMembers("av*", "bv", "cv", "dsu"), nil,
+		{"one that is alive but not reached is soon a proxy again", parseMembers("av*", "bv", "cv", "dsu"), nil,
 			Step{Remove: []string{"d"}}},
 	} {
 		w := testConfig
@@ -236,7 +236,7 @@ func converge(t *rapid.T, w Config, members []Member, proxies []Proxy) ([]Member
 			members = slices.Delete(members, i, i+1)
 		}
 	}
-	t.Fatalf("does not come to rest: %+v for %+v, agents %+v", Decide(w, members, proxies), members, proxies)
+	t.Fatalf("does not come to rest: %+v for %+v, proxies %+v", Decide(w, members, proxies), members, proxies)
 	return nil, nil
 }
 
@@ -255,7 +255,7 @@ func checkOptimal(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 			t.Fatalf("%s votes in place of one with a permanent disk: %+v", m.ID, members)
 		}
 		if g.count(g.isStaying) <= w.Voters+w.NonVoters && slices.ContainsFunc(proxies, func(a Proxy) bool { return !a.Ephemeral }) {
-			t.Fatalf("%s is a member in place of one with a permanent disk: %+v, agents %+v", m.ID, members, proxies)
+			t.Fatalf("%s is a member in place of one with a permanent disk: %+v, proxies %+v", m.ID, members, proxies)
 		}
 	}
 }
@@ -281,7 +281,7 @@ func checkConverged(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 	}
 	if nonVoters := g.count(func(m Member) bool { return !m.Voter && isEligible(m) }); nonVoters < w.NonVoters && len(proxies) > 0 &&
 		have >= w.Voters {
-		t.Fatalf("%d of %d non-voters, and %d agents: %+v", nonVoters, w.NonVoters, len(proxies), members)
+		t.Fatalf("%d of %d non-voters, and %d proxies: %+v", nonVoters, w.NonVoters, len(proxies), members)
 	}
 }
 
@@ -319,7 +319,7 @@ func hasHealthyQuorum(members []Member) bool {
 func drawConfig(t *rapid.T) Config {
 	w := testConfig
 	w.Voters = rapid.SampledFrom([]int{1, 3, 5, 7}).Draw(t, "voters")
-	w.NonVoters = rapid.IntRange(0, 3).Draw(t, "spares")
+	w.NonVoters = rapid.IntRange(0, 3).Draw(t, "non-voters")
 	return w
 }
 
@@ -339,7 +339,7 @@ func drawMembers(t *rapid.T) (members []Member) {
 		m.Connected = !m.Healthy && rapid.IntRange(0, 3).Draw(t, "connected") == 0
 		m.Leaving, m.Wiped = rapid.IntRange(0, 7).Draw(t, "leaving") == 0, !m.Healthy &&
 			rapid.IntRange(0, 7).Draw(t, "replaced") == 0
-		m.ProxyOnly, m.Ephemeral = rapid.IntRange(0, 15).Draw(t, "agent") == 0, rapid.Bool().Draw(t, "ephemeral")
+		m.ProxyOnly, m.Ephemeral = rapid.IntRange(0, 15).Draw(t, "proxy") == 0, rapid.Bool().Draw(t, "ephemeral")
 		if m.Voter && m.Healthy && !leads {
 			m.Leader, leads = true, true
 		}
@@ -349,7 +349,7 @@ func drawMembers(t *rapid.T) (members []Member) {
 }
 
 func drawProxies(t *rapid.T) (proxies []Proxy) {
-	for i := range rapid.IntRange(0, 4).Draw(t, "agents") {
+	for i := range rapid.IntRange(0, 4).Draw(t, "proxies") {
 		proxies = append(proxies, Proxy{ID: string(rune('p' + i)), Zone: rapid.SampledFrom([]string{"", "x", "y"}).Draw(t, "zone"),
 			Ephemeral: rapid.Bool().Draw(t, "ephemeral")})
 	}

@@ -14,9 +14,9 @@ var upgradeDelay = 24 * time.Hour
 
 // Upgrade describes a cluster's progress toward its next feature level.
 type Upgrade struct {
-	Level        uint32        `json:"level"`           // 0 if no node supports a level above the current one
-	Unsupported  []string      `json:"lack,omitempty"`  // sorted names of the nodes that do not support Level
-	SupportedFor time.Duration `json:"known,omitempty"` // how long all nodes have supported Level
+	Level        uint32        `json:"level"`                   // 0 if no node supports a level above the current one
+	Unsupported  []string      `json:"unsupported,omitempty"`   // sorted names of the nodes that do not support Level
+	SupportedFor time.Duration `json:"supported_for,omitempty"` // how long all nodes have supported Level
 }
 
 // NextUpgrade computes the progress toward the next feature level. supported maps each node's name to the highest

@@ -91,7 +91,7 @@ func TestFrameWriter_SlowReader_IsDisconnected(t *testing.T) {
 func TestErrorFromFrame_PreservesNotApplied(t *testing.T) {
 	for kind, notApplied := range map[byte]bool{frameNotLeader: true, frameNoQuorum: true, frameNotApplied: true,
 		frameOutcomeUnknown: false, 99: false} {
-		if got := errors.Is(errorFromFrame(kind, []byte("why")), replica.ErrNotApplied); got != notApplied {
+		if got := errors.Is(errorFromFrame(kind, []byte("message")), replica.ErrNotApplied); got != notApplied {
 			t.Errorf("kind %d: nothing happened %v", kind, got)
 		}
 	}
@@ -124,7 +124,7 @@ func TestConn_Closed_PendingRequestsHaveUnknownOutcome(t *testing.T) {
 }
 
 func TestErrorFrame_RoundTrip_PreservesError(t *testing.T) {
-	for _, err := range []error{replica.ErrQueueFull, replica.ErrNotLeader, replica.ErrNoQuorum, RejectedError("why"),
+	for _, err := range []error{replica.ErrQueueFull, replica.ErrNotLeader, replica.ErrNoQuorum, RejectedError("message"),
 		errUnknownRequest} {
 		if got := errorFromFrame(errorFrame(err)); got != err {
 			t.Errorf("%v arrives as %v", err, got)

@@ -43,19 +43,19 @@ type pong struct {
 	// Applied is the leader's applied index. Followers cannot derive it from AppendEntries, where the commit index is
 	// capped at the last entry sent.
 	Applied     uint64        `json:"applied"`
-	SinceQuorum time.Duration `json:"followed"` // time since a quorum was last known to follow the leader
+	SinceQuorum time.Duration `json:"since_quorum"` // time since a quorum was last known to follow the leader
 	Nodes       []nodeUpdate  `json:"nodes"`
 	View        *peers.View   `json:"view,omitempty"` // nil if the sender's view is current
 
-	Dissolved string `json:"ended,omitempty"` // the cluster ID if it is permanently dissolved; all other fields are then empty
+	Dissolved string `json:"dissolved,omitempty"` // the cluster ID if it is permanently dissolved; all other fields are then empty
 }
 
 // nodeUpdate is the leader's information about one node.
 type nodeUpdate struct {
 	ID           string           `json:"id"`
-	SinceContact time.Duration    `json:"ago"`       // time since the last contact; about 292 years if there was none
-	Connected    bool             `json:"connected"` // whether it is currently connected to the leader
-	Incarnation  peer.Incarnation `json:"life"`
+	SinceContact time.Duration    `json:"since_contact"` // time since the last contact; about 292 years if there was none
+	Connected    bool             `json:"connected"`     // whether it is currently connected to the leader
+	Incarnation  peer.Incarnation `json:"incarnation"`
 }
 
 // handlePing records a ping and returns the encoded pong. It returns an error if this node is not the leader, or if

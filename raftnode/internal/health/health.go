@@ -20,10 +20,10 @@ type State string
 
 // The health states.
 const (
-	Healthy     State = "healthy" // no action is needed
-	Degraded    State = "at_risk" // available, but one more failure may stop it, or a node needs an operator
-	Full        State = "full"    // new locks are rejected; held locks can be renewed
-	Unavailable State = "stopped" // this node can neither grant nor renew locks
+	Healthy     State = "healthy"     // no action is needed
+	Degraded    State = "degraded"    // available, but one more failure may stop it, or a node needs an operator
+	Full        State = "full"        // new locks are rejected; held locks can be renewed
+	Unavailable State = "unavailable" // this node can neither grant nor renew locks
 )
 
 // Input is a node's view of its cluster.
@@ -69,7 +69,7 @@ type Report struct {
 // affect the whole cluster.
 func Evaluate(in Input) Report {
 	s := summarizeMembers(in.Members)
-	atRisk := s.isAtRisk(in)
+	atRisk := s.isDegraded(in)
 	r := Report{State: Unavailable, Causes: s.causes(in.Leader, in.JustStarted), Notes: s.notes(atRisk)}
 	if in.UpgradeBlocker != "" {
 		r.Notes = append(r.Notes, in.UpgradeBlocker)
@@ -80,27 +80,27 @@ func Evaluate(in Input) Report {
 	case in.Draining:
 		r.Message = "stopping: this node is not accepting new requests"
 	case in.LeaderInitError != "":
-		r.Message = "stopped: this node was elected Raft leader but cannot serve: " + in.LeaderInitError
+		r.Message = "unavailable: this node was elected Raft leader but cannot serve: " + in.LeaderInitError
 	case in.Rejection != "":
-		r.Message = "stopped: the cluster rejects this node: " + in.Rejection
+		r.Message = "unavailable: the cluster rejects this node: " + in.Rejection
 	case s.voters == 0: // a proxy learns the voters from the Raft leader
 		r.Message = "starting: this node has discovered its cluster and is waiting for a Raft leader"
 		r.Causes = append(r.Causes, "if this persists, run `sidelock status` on a voter")
 	case s.tolerance < 0 && s.healthyVoters+len(s.foreignVoters) >= s.quorum:
-		r.Message = fmt.Sprintf("stopped: %s in another cluster", namesRun(s.foreignVoters))
+		r.Message = fmt.Sprintf("unavailable: %s in another cluster", namesRun(s.foreignVoters))
 	case s.tolerance < 0 && s.healthyVoters+s.rejectingVoters >= s.quorum:
-		r.Message = "stopped: the other voters are running but reject this node"
+		r.Message = "unavailable: the other voters are running but reject this node"
 	case s.tolerance < 0 && in.JustStarted:
 		r.Message = fmt.Sprintf("starting: %d of %s reachable so far", s.healthyVoters, plural(s.voters, "voter"))
 	case s.tolerance < 0 && s.voters-len(s.votersWithLostData) < s.quorum:
-		r.Message = fmt.Sprintf("stopped: %s lost %s data, so quorum is lost", namesHave(s.votersWithLostData),
+		r.Message = fmt.Sprintf("unavailable: %s lost %s data, so quorum is lost", namesHave(s.votersWithLostData),
 			possessive(s.votersWithLostData))
-		r.Causes = slices.Insert(r.Causes, 0, remountAdvice(s.votersWithLostData), recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a spare"), cmp.Or(in.DataDir, "DIR")))
+		r.Causes = slices.Insert(r.Causes, 0, remountAdvice(s.votersWithLostData), recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
 	case s.tolerance < 0 && s.healthyVoters+s.laggingVoters >= s.quorum:
-		r.Message = fmt.Sprintf("stopped: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
+		r.Message = fmt.Sprintf("unavailable: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
 			plural(s.voters, "voter"), s.quorum)
 	case s.tolerance < 0:
-		r.Message = fmt.Sprintf("stopped: %d of %s reachable; quorum requires %d", s.healthyVoters,
+		r.Message = fmt.Sprintf("unavailable: %d of %s reachable; quorum requires %d", s.healthyVoters,
 			plural(s.voters, "voter"), s.quorum)
 	case in.Leader == "":
 		r.Message = "interrupted: the cluster has no Raft leader"
@@ -119,12 +119,12 @@ func Evaluate(in Input) Report {
 		r.Causes = slices.Insert(r.Causes, 0, "the cluster has reached its limit of "+in.LimitReached+"; `sidelock locks` shows "+
 			"who holds the most. Release unused locks (`sidelock release --help`) or raise the limit (`sidelock limits --help`)")
 	case len(s.foreignAddrs) > 0:
-		r.State, r.Available, r.Message = Degraded, true, "at risk: split brain: another cluster grants the same locks"
+		r.State, r.Available, r.Message = Degraded, true, "degraded: split brain: another cluster grants the same locks"
 	case atRisk:
-		r.State, r.Available, r.Message = Degraded, true, "at risk: one more voter failure will cause quorum loss"
+		r.State, r.Available, r.Message = Degraded, true, "degraded: one more voter failure will cause quorum loss"
 		r.Causes = append(r.Causes, s.missingVoterAdvice(in)...)
 	case s.hasAlarm:
-		r.State, r.Available, r.Message = Degraded, true, "at risk: locks are available, but a node needs attention"
+		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a node needs attention"
 	default:
 		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance()
 		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterPeriod && in.BootstrapExpect > 1 && len(r.Causes) == 0 { // the note would distract from a fault

@@ -63,8 +63,8 @@ func summarizeMembers(members []MemberStatus) (s memberSummary) {
 	return s
 }
 
-// isAtRisk reports whether losing one voter would stop a cluster that is expected to tolerate it.
-func (s *memberSummary) isAtRisk(in Input) bool {
+// isDegraded reports whether losing one voter would stop a cluster that is expected to tolerate it.
+func (s *memberSummary) isDegraded(in Input) bool {
 	return s.tolerance == 0 && (s.voters > 2 || s.voters < min(in.MaxVoters, in.BootstrapExpect) || s.promotionPending(in))
 }
 
@@ -77,7 +77,7 @@ func (s *memberSummary) promotionPending(in Input) bool {
 func (s *memberSummary) missingVoterAdvice(in Input) []string {
 	switch {
 	case s.promotionPending(in):
-		return []string{"a spare will be promoted to voter in a few seconds; no action is needed"}
+		return []string{"a non-voter will be promoted to voter in a few seconds; no action is needed"}
 	case s.voters < min(in.MaxVoters, in.BootstrapExpect):
 		return []string{fmt.Sprintf("the cluster has %s, down from %d; start the missing nodes or add new ones, which are "+
 			"promoted to voter after a few seconds", plural(s.voters, "voter"), min(in.MaxVoters, in.BootstrapExpect))}
@@ -199,14 +199,14 @@ func (s *memberSummary) splitBrainCauses() (causes []string) {
 }
 
 // hasAlarm reports whether a running member has reported a problem that needs an operator.
-func (m MemberStatus) hasAlarm() bool { return m.Problem != "" && (m.Healthy || m.Connected) }
+func (m MemberStatus) hasAlarm() bool { return m.Alarm != "" && (m.Healthy || m.Connected) }
 
 // outageCause describes why a member is failing or about to fail, and what to do about it. It returns "" if the cause
 // is unknown.
 func (m MemberStatus) outageCause(leader string) string {
 	switch {
 	case m.hasAlarm():
-		return m.Name + ": " + m.Problem
+		return m.Name + ": " + m.Alarm
 	case m.Healthy || m.Via != "":
 		return ""
 	case m.Health == peers.Lagging:
@@ -227,7 +227,7 @@ func (m MemberStatus) outageCause(leader string) string {
 	return ""
 }
 
-// notes returns informational messages that do not indicate a fault. atRisk is the result of isAtRisk.
+// notes returns informational messages that do not indicate a fault. atRisk is the result of isDegraded.
 func (s *memberSummary) notes(atRisk bool) []string {
 	notes := []string{}
 	for _, name := range s.names(func(m MemberStatus) bool {
@@ -283,12 +283,12 @@ func (s *memberSummary) describeTolerance() string {
 		msg = fmt.Sprintf("%d of %s", s.healthyVoters, msg)
 	}
 	if s.healthyNonVoters < s.expectedNonVoters {
-		msg += fmt.Sprintf(", %d of %s", s.healthyNonVoters, plural(s.expectedNonVoters, "spare"))
+		msg += fmt.Sprintf(", %d of %s", s.healthyNonVoters, plural(s.expectedNonVoters, "non-voter"))
 	} else if s.healthyNonVoters > 0 {
-		msg += ", " + plural(s.healthyNonVoters, "spare")
+		msg += ", " + plural(s.healthyNonVoters, "non-voter")
 	}
 	if proxies > 0 {
-		msg += ", " + plural(proxies, "agent")
+		msg += ", " + plural(proxies, "proxy")
 	}
 	if s.tolerance == 0 {
 		return msg + "; no fault tolerance"
@@ -299,6 +299,9 @@ func (s *memberSummary) describeTolerance() string {
 func plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
+	}
+	if stem, ok := strings.CutSuffix(noun, "y"); ok {
+		return fmt.Sprintf("%d %sies", n, stem)
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
 }

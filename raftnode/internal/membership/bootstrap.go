@@ -21,7 +21,7 @@ const immediateStablePeriod = time.Millisecond
 // newBootstrapper returns the component that bootstraps a new cluster or finds an existing one.
 func newBootstrapper(c *Config, p bootstrap.Prober) (*bootstrap.Bootstrapper, error) {
 	cfg := bootstrap.Config{ID: c.Self.ID, Name: c.Self.Name, Address: c.Self.Address(), KnownAddrs: c.Peers.Addresses(),
-		ClusterSize: c.ClusterSize, Voters: c.Self.Meta.Voters, Level: c.Self.Meta.FeatureLevel,
+		Expect: c.BootstrapExpect, Voters: c.Self.Meta.Voters, Level: c.Self.Meta.FeatureLevel,
 		JoinOnly: c.JoinOnly, Find: c.Finder.Find, ProbeTimeout: c.Port.WithRTT(bootstrap.DefaultProbeTimeout),
 		StabilityWindow: 2 * c.Port.WithRTT(fastSearchInterval), Logger: c.Log}
 	if c.BootstrapImmediately {
@@ -40,7 +40,7 @@ func (s bootstrapStore) Load() (*bootstrap.Promise, string, error) {
 	return m.Promise, m.ClusterID, nil
 }
 
-func (s bootstrapStore) SavePromise(p bootstrap.Promise, members map[string]bootstrap.Label) error {
+func (s bootstrapStore) SavePromise(p bootstrap.Promise, members map[string]bootstrap.NodeInfo) error {
 	s.learnAddresses(members)
 	s.Peers.Save(s.Dir, s.Log) // the bootstrap vote only has the members' IDs
 	return s.Dir.SetPromise(p)

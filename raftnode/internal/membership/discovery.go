@@ -241,10 +241,10 @@ func (d *discovery) buildReport(status bootstrap.Status) probe.Report {
 		r.Health = d.Health()
 	}
 	if status.Phase == bootstrap.Joined {
-		r.Members = map[string]bootstrap.Label{}
+		r.Members = map[string]bootstrap.NodeInfo{}
 		for id, e := range d.Peers.Members() {
 			if len(r.Members) < bootstrap.MaxMembers {
-				r.Members[id] = bootstrap.Label{Name: e.Name, Address: e.Address}
+				r.Members[id] = bootstrap.NodeInfo{Name: e.Name, Address: e.Address}
 			}
 		}
 	}

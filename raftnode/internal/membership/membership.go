@@ -38,8 +38,8 @@ type Config struct {
 	Pauses    *replica.PauseDetector
 	Log       *slog.Logger
 
-	ClusterSize          int
-	BootstrapImmediately bool // bootstrap as soon as ClusterSize nodes are found
+	BootstrapExpect      int
+	BootstrapImmediately bool // bootstrap as soon as BootstrapExpect nodes are found
 	JoinOnly             bool // join an existing cluster; never bootstrap
 
 	OnClusterReplaced func()              // called when this proxy has switched to another cluster
@@ -68,7 +68,7 @@ func (c *Config) stopIfRolledBack(err error) bool {
 
 // learnAddresses adds nodes to the address book. It does not overwrite known addresses, because a node reports its
 // own address more reliably than others do.
-func (c *Config) learnAddresses(members map[string]bootstrap.Label) {
+func (c *Config) learnAddresses(members map[string]bootstrap.NodeInfo) {
 	for id, label := range members {
 		if c.Peers.Get(id).Address == "" {
 			c.Peers.Registry.SetEndpoint(id, peer.Endpoint{Address: label.Address, Name: label.Name})

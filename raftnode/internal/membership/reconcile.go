@@ -246,7 +246,7 @@ func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	}
 	last := r.failedDials[id].backoff
 	if last == 0 && ctx.Err() == nil {
-		r.Log.Warn("failed to reach peer port of prospective member; it remains an agent",
+		r.Log.Warn("failed to reach peer port of prospective member; it remains a proxy",
 			"id", id, "name", to.Name, "addr", to.Address, "answered", a.Hello.NodeID, "err", a.Err)
 	}
 	r.failedDials[id] = failedDial{time.Now(), min(max(minDialBackoff, 2*last), maxDialBackoff)}

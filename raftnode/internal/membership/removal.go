@@ -120,7 +120,7 @@ const (
 	ErrNoSuchMember    forward.RejectedError = "no_such_member"
 	ErrNotMember       forward.RejectedError = "not_a_member"
 	ErrLastVoter       forward.RejectedError = "last_voter"
-	ErrWouldLoseQuorum forward.RejectedError = "no_majority_left"
+	ErrWouldLoseQuorum forward.RejectedError = "would_lose_quorum"
 )
 
 // Remove asks the leader to remove a member from the Raft configuration. See raftnode.Node.RemoveMember.

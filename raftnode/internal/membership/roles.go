@@ -200,7 +200,7 @@ func (g *Manager) syncRole(ctx context.Context) error {
 			return fmt.Errorf("the data directory %s was deleted and the cluster has removed this node; "+
 				"restart it to join as a new member", g.Dir.Path())
 		}
-		g.Log.Info("no longer a cluster member; continuing as an agent")
+		g.Log.Info("no longer a cluster member; continuing as a proxy")
 		if err := g.Replica.Stop(ctx.Err() != nil); err != nil {
 			return err
 		}

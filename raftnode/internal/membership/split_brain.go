@@ -118,9 +118,9 @@ var relationWarnings = map[splitbrain.Relation]struct{ message, hint string }{
 	splitbrain.RecoveredFromCopy: {
 		"another cluster was recovered from a copy of a member's data directory and grants the same locks",
 		"stop that cluster and move its data directories away"},
-	splitbrain.PossibleReplacement: {"all members of this agent's cluster are unreachable, but another cluster responds",
+	splitbrain.PossibleReplacement: {"all members of this proxy's cluster are unreachable, but another cluster responds",
 		"if that is this deployment's new cluster, restart this sidecar without its data directory; " +
-			"agents switch automatically if both clusters have the same --cluster-name"},
+			"proxies switch automatically if both clusters have the same --cluster-name"},
 }
 
 // probeRecoverySource looks for the node whose data directory was used for a recovery. It searches the cluster that

@@ -16,8 +16,8 @@ type Role string
 // The roles.
 const (
 	Voter    Role = "voter"
-	NonVoter Role = "spare" // replicates the log and can be promoted
-	Proxy    Role = "agent" // has no replica
+	NonVoter Role = "non-voter" // replicates the log and can be promoted
+	Proxy    Role = "proxy"     // has no replica
 )
 
 // HealthStatus is the leader's assessment of a member. All other components take a member's health from here.
@@ -25,9 +25,9 @@ type HealthStatus string
 
 // The health statuses.
 const (
-	Healthy     HealthStatus = ""       // replicating normally, or a proxy
-	Unreachable HealthStatus = "silent" // the leader has no direct contact with it
-	Lagging     HealthStatus = "behind" // reachable, but has not received or applied recent entries
+	Healthy     HealthStatus = ""            // replicating normally, or a proxy
+	Unreachable HealthStatus = "unreachable" // the leader has no direct contact with it
+	Lagging     HealthStatus = "lagging"     // reachable, but has not received or applied recent entries
 )
 
 // View is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its responses
@@ -38,10 +38,10 @@ type View struct {
 	Index   uint64     `json:"index"` // index of the Raft configuration
 	Leader  string     `json:"leader"`
 	MinTTL  int64      `json:"min_ttl,omitempty"` // shortest TTL that the leader's timing allows, in nanoseconds
-	Level   uint32     `json:"level"`             // the cluster's feature level
+	Level   uint32     `json:"feature_level"`     // the cluster's feature level
 	Full    string     `json:"full,omitempty"`    // the limit that is causing new leases to be rejected, or ""
 	Nodes   []Node     `json:"nodes"`
-	Epoch   peer.Epoch `json:"run"`
+	Epoch   peer.Epoch `json:"epoch"`
 
 	Upgrade autopilot.Upgrade `json:"upgrade,omitzero"` // lets a new leader resume the waiting period
 
@@ -58,11 +58,11 @@ type Node struct {
 	Zone      string `json:"zone,omitempty"`
 	Release   string `json:"release,omitempty"`
 	Ephemeral bool   `json:"ephemeral,omitempty"`
-	Level     uint32 `json:"level"`         // the highest feature level that it supports
+	Level     uint32 `json:"feature_level"` // the highest feature level that it supports
 	Via       string `json:"via,omitempty"` // name of the member that relays it to the leader; "" if direct
 
-	Health HealthStatus `json:"verdict,omitempty"`
-	Flaps  int          `json:"losses,omitempty"` // recent losses of contact with the leader; 0 if there were few
+	Health HealthStatus `json:"health,omitempty"`
+	Flaps  int          `json:"flaps,omitempty"` // recent losses of contact with the leader; 0 if there were few
 	peer.NodeStatus
 }
 

@@ -196,7 +196,7 @@ func (s *Source) checkRecoverable() error {
 				"Move this directory away and restart to join that cluster. If all of its disks are lost too, "+
 				"start every node with an empty directory", s.ClusterID, s.Dir, s.ReplacedBy)
 	case s.Index == 0:
-		return fmt.Errorf("%s has no log because this sidecar was an agent of cluster %s; recover a member's directory instead",
+		return fmt.Errorf("%s has no log because this sidecar was a proxy of cluster %s; recover a member's directory instead",
 			s.Dir, s.ClusterID)
 	case len(s.Members) == 1 && s.Members[0].ID == s.ID && !s.Unfinished:
 		return fmt.Errorf("%s belongs to single-node cluster %s, which does not need recovery; start the node",

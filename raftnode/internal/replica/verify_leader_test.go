@@ -18,7 +18,7 @@ type fakeHeartbeatSender struct {
 }
 
 func (f *fakeHeartbeatSender) servers() []raft.Server {
-	return []raft.Server{{ID: "self"}, {ID: "b"}, {ID: "c"}, {ID: "spare", Suffrage: raft.Nonvoter}}
+	return []raft.Server{{ID: "self"}, {ID: "b"}, {ID: "c"}, {ID: "non-voter", Suffrage: raft.Nonvoter}}
 }
 func (f *fakeHeartbeatSender) LastSent() uint64         { return f.sent.Load() }
 func (f *fakeHeartbeatSender) leadsIn(term uint64) bool { return term == 7 }
@@ -48,7 +48,7 @@ func TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount(t *testing.T) {
 		first := startVerify()
 		c.recordAck("b", 7, 100)
 		wantPending(first, "an ack of a request sent before the verification")
-		c.recordAck("spare", 7, 1000)
+		c.recordAck("non-voter", 7, 1000)
 		wantPending(first, "a non-voter's ack")
 		c.recordAck("stranger", 7, 1000)
 		wantPending(first, "a non-member's ack")

@@ -17,16 +17,16 @@ type Relation string
 const (
 	Same                Relation = "same"
 	Unrelated           Relation = "unrelated"
-	ProbeSource         Relation = "ask"     // probe the recovery source, then decide again
-	Undecided           Relation = "wait"    // decide again later
-	Clone               Relation = "copy"    // the other cluster is a clone of all our disks and must stop
-	RecoveredFromCopy   Relation = "stray"   // recovered from a copy of one of our directories; we continue
-	PossibleReplacement Relation = "unnamed" // without a cluster name, an operator must decide
+	ProbeSource         Relation = "probe_source"         // probe the recovery source, then decide again
+	Undecided           Relation = "undecided"            // decide again later
+	Clone               Relation = "clone"                // the other cluster is a clone of all our disks and must stop
+	RecoveredFromCopy   Relation = "recovered_from_copy"  // recovered from a copy of one of our directories; we continue
+	PossibleReplacement Relation = "possible_replacement" // without a cluster name, an operator must decide
 
-	Replacement Relation = "successor" // the other cluster has replaced this one
-	CloneSource Relation = "original"  // this cluster is a clone of the other
-	Conflicting Relation = "rival"     // the other cluster works; this one was recovered needlessly
-	ClusterLost Relation = "ended"     // no cluster responds, and this one cannot come back
+	Replacement Relation = "replacement"  // the other cluster has replaced this one
+	CloneSource Relation = "clone_source" // this cluster is a clone of the other
+	Conflicting Relation = "conflicting"  // the other cluster works; this one was recovered needlessly
+	ClusterLost Relation = "lost"         // no cluster responds, and this one cannot come back
 )
 
 // Timeouts after which a node draws conclusions from the absence of responses.

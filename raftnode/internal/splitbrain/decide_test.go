@@ -35,7 +35,7 @@ var observationSetters = map[string]func(*Observations){
 	"member":    func(*Observations) {},
 	"alone":     func(f *Observations) { f.SoleMember = true },
 	"recovered": func(f *Observations) { f.Recovered = true },
-	"agent":     func(f *Observations) { f.IsProxy = true },
+	"proxy":     func(f *Observations) { f.IsProxy = true },
 	"bound":     func(f *Observations) { f.IsProxy, f.HasState = true, true },
 
 	// its cluster
@@ -56,10 +56,10 @@ var observationSetters = map[string]func(*Observations){
 	"known": func(f *Observations) { f.OtherHasLeader, f.Previous = true, RecoveredFromCopy },
 
 	// the recovery source
-	"alive":    func(f *Observations) { f.SourceProbed, f.SourceAlive = true, true },
-	"down":     func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod },
-	"gone":     func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod+1 },
-	"restored": func(f *Observations) { f.SourceProbed, f.SourceAlive, f.SinceSourceContact = true, true, GracePeriod+1 },
+	"alive": func(f *Observations) { f.SourceProbed, f.SourceAlive = true, true },
+	"down":      func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod },
+	"gone":      func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod+1 },
+	"restored":  func(f *Observations) { f.SourceProbed, f.SourceAlive, f.SinceSourceContact = true, true, GracePeriod+1 },
 }
 
 func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
@@ -70,13 +70,13 @@ func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 		// The same cluster ID means one cluster, or a clone of all its disks.
 		{"starting", "member", "led", "idle", "-", Same},
 		{"colleague", "member", "led", "leads", "-", Same},
-		{"colleague", "agent", "silent", "leads", "-", Same},
+		{"colleague", "proxy", "silent", "leads", "-", Same},
 		{"leaderless", "member", "led", "idle", "-", Undecided},
 		{"younger", "member", "led", "leads", "-", Clone},
 		{"younger", "member", "led", "again", "-", Clone},
 		{"older", "member", "led", "leads", "-", Undecided},
 		{"older", "member", "led", "again", "-", CloneSource},
-		{"older", "agent", "led", "again", "-", CloneSource},
+		{"older", "proxy", "led", "again", "-", CloneSource},
 
 		// A recovered directory starts for the first time.
 		{"former", "recovered", "stuck", "idle", "-", Unrelated},
@@ -101,23 +101,23 @@ func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 		{"heir", "member", "led", "leads", "gone", Replacement},
 		{"heir", "member", "stuck", "leads", "gone", Replacement},
 		{"heir", "member", "stuck", "leads", "restored", Replacement},
-		{"heir", "agent", "silent", "idle", "gone", Replacement},
+		{"heir", "proxy", "silent", "idle", "gone", Replacement},
 
 		// Nothing is known about the other cluster.
 		{"stranger", "member", "led", "leads", "-", Unrelated},
 		{"namesake", "member", "silent", "leads", "-", Unrelated},
-		{"namesake", "agent", "led", "leads", "-", Unrelated},
-		{"namesake", "agent", "electing", "leads", "-", Unrelated},
-		{"namesake", "agent", "stuck", "leads", "-", Unrelated},
-		{"namesake", "agent", "silent", "third", "-", Unrelated},
-		{"namesake", "agent", "silent", "leads", "-", Replacement},
-		{"stranger", "agent", "silent", "leads", "-", PossibleReplacement},
-		{"nameless", "agent", "silent", "leads", "-", PossibleReplacement},
+		{"namesake", "proxy", "led", "leads", "-", Unrelated},
+		{"namesake", "proxy", "electing", "leads", "-", Unrelated},
+		{"namesake", "proxy", "stuck", "leads", "-", Unrelated},
+		{"namesake", "proxy", "silent", "third", "-", Unrelated},
+		{"namesake", "proxy", "silent", "leads", "-", Replacement},
+		{"stranger", "proxy", "silent", "leads", "-", PossibleReplacement},
+		{"nameless", "proxy", "silent", "leads", "-", PossibleReplacement},
 
-		{"nobody", "agent", "lost", "idle", "-", ClusterLost},
-		{"nobody", "agent", "led", "idle", "-", Same},
-		{"nobody", "agent", "silent", "idle", "-", Same},
-		{"nobody", "agent", "away", "idle", "-", Same},
+		{"nobody", "proxy", "lost", "idle", "-", ClusterLost},
+		{"nobody", "proxy", "led", "idle", "-", Same},
+		{"nobody", "proxy", "silent", "idle", "-", Same},
+		{"nobody", "proxy", "away", "idle", "-", Same},
 		{"nobody", "bound", "lost", "idle", "-", Same},
 		{"nobody", "member", "lost", "idle", "-", Same},
 	} {

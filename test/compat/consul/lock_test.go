@@ -16,23 +16,23 @@ var fastLockOptions = api.LockOptions{Key: key, SessionTTL: ttl.String(), LockDe
 // TestLock_Faults_KeepsMutualExclusion injects faults while three clients, each with its own sidecar, contend for one
 // lock.
 func TestLock_Faults_KeepsMutualExclusion(t *testing.T) {
-	for name, test := range map[string]func(*testing.T, *chaos.Group, *contest){
-		"released": func(t *testing.T, _ *chaos.Group, b *contest) {
+	for name, test := range map[string]func(*testing.T, *chaos.Cluster, *contest){
+		"released": func(t *testing.T, _ *chaos.Cluster, b *contest) {
 			for range 3 {
 				close(b.next(takeoverTimeout).release)
 			}
 		},
-		"holder killed": func(t *testing.T, _ *chaos.Group, b *contest) {
+		"holder killed": func(t *testing.T, _ *chaos.Cluster, b *contest) {
 			b.next(takeoverTimeout).kill()
 			b.next(takeoverTimeout)
 		},
-		"its sidecar killed": func(t *testing.T, _ *chaos.Group, b *contest) {
+		"its sidecar killed": func(t *testing.T, _ *chaos.Cluster, b *contest) {
 			c := b.next(takeoverTimeout)
 			c.node.Kill()
 			c.hears(time.Second)
 			b.next(takeoverTimeout)
 		},
-		"Raft leader killed": func(t *testing.T, g *chaos.Group, b *contest) {
+		"Raft leader killed": func(t *testing.T, g *chaos.Cluster, b *contest) {
 			c := b.next(takeoverTimeout)
 			g.Leader().Kill()
 			select {
@@ -43,7 +43,7 @@ func TestLock_Faults_KeepsMutualExclusion(t *testing.T) {
 			close(c.release)
 			b.next(takeoverTimeout)
 		},
-		"network cut": func(t *testing.T, g *chaos.Group, b *contest) {
+		"network cut": func(t *testing.T, g *chaos.Cluster, b *contest) {
 			c := b.next(takeoverTimeout)
 			g.Links.Isolate(c.node.Name)
 			c.hears(ttl + time.Second)

@@ -14,7 +14,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestPatroni_MovesFromEtcd_ClientsKeepWriting follows the migration procedure in docs/postgresql.md.
+// TestPatroni_MovesFromEtcd_ClientsKeepWriting follows the migration procedure in docs/guides/postgresql.md.
 func TestPatroni_MovesFromEtcd_ClientsKeepWriting(t *testing.T) {
 	testenv.Require(t, "patroni", "patronictl")
 	t.Parallel()

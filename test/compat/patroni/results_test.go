@@ -51,7 +51,7 @@ func (r *results) addUsage(c *cluster) {
 	}
 }
 
-// String returns a table for docs/postgresql.md.
+// String returns a table for docs/guides/postgresql.md.
 func (r *results) String() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

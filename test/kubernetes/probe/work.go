@@ -29,7 +29,7 @@ func compete(ctx context.Context, c *client.Client, name string) error {
 // lead campaigns in an election and works while it is the leader.
 func lead(ctx context.Context, c *client.Client, name string) error {
 	return workLoop(ctx, name, []time.Duration{1000 * time.Hour}, func() (grant, error) {
-		return c.Campaign(ctx, "leader", "", client.HoldOptions{})
+		return c.Campaign(ctx, "leader", "", client.LeaseOptions{})
 	})
 }
 

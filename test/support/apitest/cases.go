@@ -98,11 +98,11 @@ func numberCases() []Case {
 		"18446744073709551617", "4294967297"} {
 		cases = append(cases, badRequest("limit is "+bad, formRequest("POST", lockPath, "limit="+strings.ReplaceAll(bad, "+", "%2B")), "invalid_limit"))
 	}
-	for _, bad := range []string{"round=", "round=a%0Ab", "round=" + strings.Repeat("x", 129), "attempts=2", "next=24h",
-		"round=x&next=5", "round=x&next=-1s", "round=x&attempts=0", "round=x&attempts=101", "round=x&limit=2", "round=x&mode=shared"} {
+	for _, bad := range []string{"round=", "round=a%0Ab", "round=" + strings.Repeat("x", 129), "max_attempts=2", "next_run_in=24h",
+		"round=x&next_run_in=5", "round=x&next_run_in=-1s", "round=x&max_attempts=0", "round=x&max_attempts=101", "round=x&limit=2", "round=x&mode=shared"} {
 		cases = append(cases, badRequest("round: "+bad, formRequest("POST", lockPath, bad), "invalid_round"))
 	}
-	for _, bad := range []string{"exit=-1", "exit=256", "exit=x", "exit=0&unused=true"} {
+	for _, bad := range []string{"exit_code=-1", "exit_code=256", "exit_code=x", "exit_code=0&not_started=true"} {
 		cases = append(cases, badRequest("round: "+bad, formRequest("DELETE", lockPath, bad+"&lease="+Secret), "invalid_round"))
 	}
 	for _, bad := range []string{"0", "-1", "9007199254740992", "1.5", "1e3", "x", "", "99999999999999999999"} {
@@ -115,7 +115,7 @@ func numberCases() []Case {
 		badRequest("limit and mode", formRequest("POST", lockPath, "limit=1&mode=exclusive"), "invalid_limit"),
 		badRequest("page size of an election list", get("/v1/elections?page_size=1001"), "invalid_request"),
 		badRequest("token of a holder", get(holderPath+"x"), "invalid_token"),
-		badRequest("token of a forced release", formRequest("DELETE", lockPath+"/holders/0", "reason=x"), "invalid_token"),
+		badRequest("token of a forced release", formRequest("DELETE", lockPath+"/holders/0", "message=x"), "invalid_token"),
 		badRequest("quorum is yes", get("/readyz?quorum=yes"), "invalid_request"),
 		badRequest("quorum is empty", get("/readyz?quorum="), "invalid_request"),
 	)
@@ -174,11 +174,11 @@ func textCases() []Case {
 		badRequest("prefix with a star", get("/v1/locks?prefix=a*"), "invalid_name"),
 		badRequest("prefix too long", get("/v1/locks?prefix="+strings.Repeat("a", 129)), "invalid_name"),
 		badRequest("after with NUL", get("/v1/elections?after=%00"), "invalid_name"),
-		badRequest("reason is empty", formRequest("DELETE", holderPath, "reason="), "invalid_reason"),
-		badRequest("reason is too long", formRequest("DELETE", holderPath, "reason="+strings.Repeat("r", 257)), "invalid_reason"),
-		badRequest("immediate is maybe", formRequest("DELETE", holderPath, "reason=x&immediate=maybe"), "invalid_request"),
-		badRequest("unused is maybe", formRequest("DELETE", lockPath, "unused=maybe"), "invalid_request"),
-		badRequest("unused forced release", formRequest("DELETE", holderPath, "reason=x&unused=true"), "invalid_request"),
+		badRequest("reason is empty", formRequest("DELETE", holderPath, "message="), "invalid_message"),
+		badRequest("reason is too long", formRequest("DELETE", holderPath, "message="+strings.Repeat("r", 257)), "invalid_message"),
+		badRequest("immediate is maybe", formRequest("DELETE", holderPath, "message=x&immediate=maybe"), "invalid_request"),
+		badRequest("unused is maybe", formRequest("DELETE", lockPath, "not_started=maybe"), "invalid_request"),
+		badRequest("unused forced release", formRequest("DELETE", holderPath, "message=x&not_started=true"), "invalid_request"),
 	)
 }
 
@@ -205,7 +205,7 @@ func leaseCases() []Case {
 		badRequest("lease header twice", rawRequest("PUT", lockPath, "", "Sidelock-Lease: "+Secret, "Sidelock-Lease: "+Secret), "invalid_request"),
 		badRequest("lease header where none is taken", get(lockPath, "Sidelock-Lease: "+Secret), "invalid_request"),
 		badRequest("lease given to its own path", formRequest("PUT", "/v1/leases/"+Secret, "lease="+Secret), "invalid_request"),
-		badRequest("lease and reason", formRequest("DELETE", lockPath, "reason=why&lease="+Secret), "invalid_request"),
+		badRequest("lease and reason", formRequest("DELETE", lockPath, "message=why&lease="+Secret), "invalid_request"),
 	)
 }
 
@@ -262,7 +262,7 @@ func misplacedParamCases() []Case {
 		bad("consistency of an acquire", formRequest("POST", lockPath, "consistency=local")),
 		bad("wait of a read", get(lockPath+"?wait=5s")),
 		bad("token of a lock", get(lockPath+"?token=5")),
-		bad("token and reason of a release", formRequest("DELETE", lockPath, "token=5&reason=stuck")),
+		bad("token and reason of a release", formRequest("DELETE", lockPath, "token=5&message=stuck")),
 		bad("owner in a read", get(lockPath+"?owner=me")),
 		bad("unknown in a body of a read", rawRequest("GET", lockPath, "verbose=1", formHeader)),
 		bad("unknown in a list", get("/v1/locks?sort=desc")),
@@ -313,7 +313,7 @@ func jsonTypeCases() []Case {
 		bad(`{"mode":true}`, "invalid_mode"), bad(`{"round":60}`, "invalid_round"),
 		badRequest("JSON type: token is a string", jsonRequest("DELETE", lockPath, `{"token":"5","lease":"`+Secret+`"}`), "invalid_token"),
 		badRequest("JSON type: token beyond doubles", jsonRequest("DELETE", lockPath, `{"token":9007199254740993,"lease":"`+Secret+`"}`), "invalid_token"),
-		badRequest("JSON type: immediate is a number", jsonRequest("DELETE", holderPath, `{"reason":"x","immediate":1}`), "invalid_request"),
+		badRequest("JSON type: immediate is a number", jsonRequest("DELETE", holderPath, `{"message":"x","immediate":1}`), "invalid_request"),
 		badRequest("JSON type: value is a number", jsonRequest("POST", campPath, `{"value":5}`), "invalid_value"),
 	}
 }

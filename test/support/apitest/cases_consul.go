@@ -113,7 +113,7 @@ func consulTokenCases() []Case {
 		{Name: "Consul: no token", Raw: get("/v1/kv/team-a/x"), Status: 401,
 			Text: "missing API key; pass it as the Consul token: CONSUL_HTTP_TOKEN=KEY"},
 		{Name: "Consul: wrong token", Raw: get("/v1/kv/team-a/x", "X-Consul-Token: "+wrongKey), Status: 401,
-			Text: "unknown API key: it is mistyped or no longer in this sidecar's access file"},
+			Text: "unknown API key: it is mistyped or no longer in this sidecar's auth file"},
 		{Name: "Consul: token header", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", "X-Consul-Token: "+
 			TeamKey), Status: 200, Text: "false"},
 		{Name: "Consul: bearer token", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", bearer(TeamKey)),

@@ -129,11 +129,11 @@ func pathCases() []Case {
 		cases = append(cases, methodNotAllowed(call))
 	}
 	return append(cases,
-		Case{Name: "forced release", Raw: formRequest("DELETE", holderPath+"?reason=stuck", ""), Status: 403,
+		Case{Name: "forced release", Raw: formRequest("DELETE", holderPath+"?message=stuck", ""), Status: 403,
 			Code: "forbidden"},
-		Case{Name: "forced release at once", Raw: formRequest("DELETE", holderPath, "reason=stuck&immediate=true"),
+		Case{Name: "forced release at once", Raw: formRequest("DELETE", holderPath, "message=stuck&immediate=true"),
 			Status: 403, Code: "forbidden"},
-		Case{Name: "forced resignation", Raw: jsonRequest("DELETE", campPath+"/holders/5", `{"reason":"stuck","immediate":true}`),
+		Case{Name: "forced resignation", Raw: jsonRequest("DELETE", campPath+"/holders/5", `{"message":"stuck","immediate":true}`),
 			Status: 403, Code: "forbidden"},
 		Case{Name: "removal of a member", Raw: rawRequest("DELETE", "/v1/cluster/members/n_nobody", ""), Status: 403,
 			Code: "forbidden"},
@@ -141,7 +141,7 @@ func pathCases() []Case {
 			Code: "forbidden"},
 		Case{Name: "removal of what is no ID", Raw: rawRequest("DELETE", "/v1/cluster/members/%00", ""), Status: 403,
 			Code: "forbidden"},
-		Case{Name: "removal with a parameter", Raw: formRequest("DELETE", "/v1/cluster/members/n_nobody", "reason=gone"),
+		Case{Name: "removal with a parameter", Raw: formRequest("DELETE", "/v1/cluster/members/n_nobody", "message=gone"),
 			Status: 400, Code: "invalid_request"},
 		Case{Name: "HEAD is refused like GET", Raw: rawRequest("HEAD", "/v1/locks/-a", ""), Status: 400,
 			Code: "not JSON: unexpected end of JSON input"},

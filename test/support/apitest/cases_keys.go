@@ -141,8 +141,8 @@ func missingVerbCases() []Case {
 		forbidden("writer", WriteKey, "GET", "/v1/leases/"+Secret, ""),
 		forbidden("writer", WriteKey, "GET", "/v1/cluster", ""), forbidden("writer", WriteKey, "GET", "/metrics", ""),
 		forbidden("writer", WriteKey, "GET", "/health/leader/team-a", ""),
-		forbidden("writer, by force,", WriteKey, "DELETE", "/v1/locks/team-a/holders/5", "reason=stuck"),
-		forbidden("team, by force,", TeamKey, "DELETE", "/v1/elections/team-a/holders/5", "reason=stuck&immediate=true"),
+		forbidden("writer, by force,", WriteKey, "DELETE", "/v1/locks/team-a/holders/5", "message=stuck"),
+		forbidden("team, by force,", TeamKey, "DELETE", "/v1/elections/team-a/holders/5", "message=stuck&immediate=true"),
 		forbidden("operator", AdminKey, "GET", "/v1/locks/team-a", ""),
 		forbidden("operator", AdminKey, "POST", "/v1/locks/team-a", ""), forbidden("operator", AdminKey, "GET", "/v1/cluster",
 			""),
@@ -198,7 +198,7 @@ func inScopeCases() []Case {
 		ok("acquire any name", EveryKey, "POST", "/v1/locks/key-ok-4", "", 201),
 		{Name: "may: bearer in small letters", Raw: get("/v1/locks/team-a", "Authorization: bearer "+TeamKey), Status: 200},
 		{Name: "may: more space", Raw: get("/v1/locks/team-a", "Authorization: BEARER   "+TeamKey+" "), Status: 200},
-		{Name: "may: whether it leads", Raw: get("/health/leader/team-a", bearer(ReadKey)), Status: 503, Code: "not_leading"},
+		{Name: "may: whether it leads", Raw: get("/health/leader/team-a", bearer(ReadKey)), Status: 503, Code: "not_leader"},
 		{Name: "may: and asks for what is not there", Raw: get("/nothing", bearer(ReadKey)), Status: 404, Code: "not_found"},
 		{Name: "may: and uses another method", Raw: rawRequest("PATCH", "/v1/locks/team-a", "", bearer(ReadKey)), Status: 405,
 			Code: "method_not_allowed"},
@@ -214,7 +214,7 @@ func inScopeCases() []Case {
 		{Name: "may: and removes what is no ID", Raw: rawRequest("DELETE", "/v1/cluster/members/a%00b", "", bearer(EveryKey)),
 			Status: 404, Code: "no_such_member"},
 		{Name: "may: and forces without a reason", Raw: formRequest("DELETE", "/v1/locks/team-a/holders/5", "", bearer(AdminKey)),
-			Status: 400, Code: "invalid_reason"},
+			Status: 400, Code: "invalid_message"},
 	}
 }
 

@@ -26,9 +26,9 @@ func streamCases() []Case {
 		badStream("health of an ill-formed name", get("/health/leader/-a"), "invalid_name"),
 
 		{Name: "stream: health of an election that nobody leads", Raw: get("/health/leader/bad-input"), Status: 503,
-			Code: "not_leading"},
+			Code: "not_leader"},
 		{Name: "stream: health looks at no parameter", Raw: get("/health/leader/bad-input?verbose=1"), Status: 503,
-			Code: "not_leading"},
+			Code: "not_leader"},
 		{Name: "stream: hold from another site", Raw: rawRequest("POST", holdPath, "", "Sec-Fetch-Site: cross-site"), Status: 403,
 			Code: "cross_origin"},
 		{Name: "stream: events to another site", Raw: get("/v1/events", "Sec-Fetch-Site: cross-site"), Status: 403,

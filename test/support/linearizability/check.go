@@ -140,7 +140,7 @@ func (op *Operation) String() string {
 	b.WriteString(" -> " + resp.Outcome())
 	field("value", resp.Data, resp.Data != "")
 	field("token", resp.Token, resp.Token != 0)
-	field("forced", true, resp.Forced)
+	field("force_released", true, resp.Forced)
 	field("version", resp.Version, resp.Version != 0)
 	return b.String()
 }

@@ -94,7 +94,7 @@ func (s *state) held() bool { return s.lease != "" && !s.forced }
 
 func (s *state) acquire(req *Request, resp *Response, sent time.Duration) bool {
 	if resp.Code != "" {
-		return resp.Code == api.LockHeld && s.lease != "" && s.token.observe(resp.Token)
+		return resp.Code == api.CodeLockHeld && s.lease != "" && s.token.observe(resp.Token)
 	}
 	if s.lease != "" {
 		return false
@@ -111,7 +111,7 @@ func (s *state) acquire(req *Request, resp *Response, sent time.Duration) bool {
 
 func (s *state) renew(req *Request, resp *Response, sent time.Duration) bool {
 	if !s.held() || s.lease != req.Lease {
-		return resp.Code == api.LeaseEnded
+		return resp.Code == api.CodeLeaseEnded
 	}
 	if resp.Unknown {
 		return true
@@ -122,7 +122,7 @@ func (s *state) renew(req *Request, resp *Response, sent time.Duration) bool {
 
 func (s *state) release(req *Request, resp *Response) bool {
 	if s.lease != req.Lease {
-		return resp.Code == "" || resp.Code == api.LeaseEnded // a repeated release succeeds
+		return resp.Code == "" || resp.Code == api.CodeLeaseEnded // a repeated release succeeds
 	}
 	s.free()
 	return resp.Code == ""
@@ -130,7 +130,7 @@ func (s *state) release(req *Request, resp *Response) bool {
 
 func (s *state) forceRelease(req *Request, resp *Response) bool {
 	if resp.Code != "" {
-		return resp.Code == api.StaleToken && (s.lease == "" || s.token != sequence{req.Token, true})
+		return resp.Code == api.CodeStaleToken && (s.lease == "" || s.token != sequence{req.Token, true})
 	}
 	if s.lease == "" || !s.token.observe(req.Token) {
 		return false
@@ -144,7 +144,7 @@ func (s *state) forceRelease(req *Request, resp *Response) bool {
 
 func (s *state) get(resp *Response) bool {
 	if s.data == "" {
-		return resp.Code == api.NoValue
+		return resp.Code == api.CodeNoValue
 	}
 	if resp.Code != "" || resp.Data != s.data || !s.version.observe(resp.Version) {
 		return false
@@ -157,14 +157,14 @@ func (s *state) get(resp *Response) bool {
 
 // write applies a Put or a Delete. The token is checked before the version.
 func (s *state) write(req *Request, resp *Response) bool {
-	if resp.Code == api.StaleToken {
+	if resp.Code == api.CodeStaleToken {
 		return req.Token != 0 && (!s.held() || s.token != sequence{req.Token, true})
 	}
 	if req.Token != 0 && (!s.held() || !s.token.observe(req.Token)) {
 		return false
 	}
 	if resp.Code != "" {
-		return resp.Code == api.ValueChanged && req.IfVersion != nil && *req.IfVersion != resp.Version &&
+		return resp.Code == api.CodeVersionMismatch && req.IfVersion != nil && *req.IfVersion != resp.Version &&
 			s.hasVersion(resp.Version, req)
 	}
 	if req.IfVersion != nil && !s.hasVersion(*req.IfVersion, req) {

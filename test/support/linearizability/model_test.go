@@ -39,7 +39,7 @@ func get(data string, version uint64) Operation {
 	return Operation{Request: Request{Kind: Get}, Response: Response{Data: data, Version: version}}
 }
 
-func getMissing() Operation { return get("", 0).fails(api.NoValue) }
+func getMissing() Operation { return get("", 0).fails(api.CodeNoValue) }
 
 func (op Operation) withToken(token uint64) Operation   { op.Request.Token = token; return op }
 func (op Operation) ifVersion(version uint64) Operation { op.Request.IfVersion = &version; return op }
@@ -106,19 +106,19 @@ func TestCheck_WriteByFormerHolder_IsRejected(t *testing.T) {
 		"released":             inOrder(acquire("a", 1), release("a")),
 		"force-released":       inOrder(acquire("a", 1), forceRelease(1, false)),
 		"expired and replaced": inOrder(acquire("a", 1), acquire("b", 2).during(1100, 1101)),
-		"expiry was reported":  inOrder(acquire("a", 1), renew("a", 0).fails(api.LeaseEnded).during(1100, 1101)),
+		"expiry was reported":  inOrder(acquire("a", 1), renew("a", 0).fails(api.CodeLeaseEnded).during(1100, 1101)),
 		"unknown successor":    inOrder(acquire("a", 1), release("a"), acquire("b", 0).unknown()),
 	} {
 		write, remove := put("x", 3).withToken(1), del().withToken(1)
 		checkViolations(t, map[string]violation{
-			name + ", put":    {prefix, write.fails(api.StaleToken), write},
-			name + ", delete": {prefix, remove.fails(api.StaleToken), remove},
+			name + ", put":    {prefix, write.fails(api.CodeStaleToken), write},
+			name + ", delete": {prefix, remove.fails(api.CodeStaleToken), remove},
 		})
 	}
 }
 
 func TestCheck_TwoHolders_IsRejected(t *testing.T) {
-	second, held := acquire("b", 2), acquire("b", 1).fails(api.LockHeld)
+	second, held := acquire("b", 2), acquire("b", 1).fails(api.CodeLockHeld)
 	checkViolations(t, map[string]violation{
 		"while held":         {inOrder(acquire("a", 1)), held, second},
 		"concurrent grants":  {inOrder(acquire("a", 1).during(1, 10)), held.during(1, 10), second.during(1, 10)},
@@ -127,7 +127,7 @@ func TestCheck_TwoHolders_IsRejected(t *testing.T) {
 		"forced, not free":   {inOrder(acquire("a", 1), forceRelease(1, false)), held, second},
 		"release by another": {inOrder(acquire("a", 1), release("c")), held, second},
 		"renewal by a former holder": {inOrder(acquire("a", 1), forceRelease(1, true), second),
-			renew("a", 0).fails(api.LeaseEnded), renew("a", 1)},
+			renew("a", 0).fails(api.CodeLeaseEnded), renew("a", 1)},
 		"hidden by an unknown outcome": {inOrder(acquire("a", 1), acquire("c", 0).unknown()), held, second},
 	})
 }
@@ -148,22 +148,22 @@ func TestCheck_ResurrectedValue_IsRejected(t *testing.T) {
 		"unknown write applied twice": {inOrder(put("x", 0).unknown(), get("x", 1), del()),
 			getMissing(), get("x", 3)},
 		"write with the deleted version": {inOrder(put("x", 1), del()),
-			put("y", 0).ifVersion(1).fails(api.ValueChanged), put("y", 3).ifVersion(1)},
+			put("y", 0).ifVersion(1).fails(api.CodeVersionMismatch), put("y", 3).ifVersion(1)},
 		"holder's write with the deleted version": {inOrder(acquire("a", 1), put("x", 2), del()),
-			put("y", 3).withToken(1).ifVersion(2).fails(api.ValueChanged), put("y", 4).withToken(1).ifVersion(2)},
+			put("y", 3).withToken(1).ifVersion(2).fails(api.CodeVersionMismatch), put("y", 4).withToken(1).ifVersion(2)},
 	})
 }
 
 func TestCheck_WrongConditionResult_IsRejected(t *testing.T) {
 	holding, stored := inOrder(acquire("a", 1)), inOrder(put("x", 1), put("y", 2))
 	checkViolations(t, map[string]violation{
-		"stale version accepted":   {stored, put("z", 2).ifVersion(1).fails(api.ValueChanged), put("z", 3).ifVersion(1)},
-		"version 0 accepted":       {stored, put("z", 2).ifVersion(0).fails(api.ValueChanged), put("z", 3).ifVersion(0)},
-		"current version rejected": {stored, put("z", 3).ifVersion(2), put("z", 2).ifVersion(2).fails(api.ValueChanged)},
-		"current token rejected":   {holding, put("x", 2).withToken(1), put("x", 0).withToken(1).fails(api.StaleToken)},
-		"stale token forced":       {holding, forceRelease(7, true).fails(api.StaleToken), forceRelease(7, true)},
-		"current token not forced": {holding, forceRelease(1, true), forceRelease(1, true).fails(api.StaleToken)},
-		"free lock reported held":  {nil, acquire("a", 1), acquire("a", 1).fails(api.LockHeld)},
+		"stale version accepted":   {stored, put("z", 2).ifVersion(1).fails(api.CodeVersionMismatch), put("z", 3).ifVersion(1)},
+		"version 0 accepted":       {stored, put("z", 2).ifVersion(0).fails(api.CodeVersionMismatch), put("z", 3).ifVersion(0)},
+		"current version rejected": {stored, put("z", 3).ifVersion(2), put("z", 2).ifVersion(2).fails(api.CodeVersionMismatch)},
+		"current token rejected":   {holding, put("x", 2).withToken(1), put("x", 0).withToken(1).fails(api.CodeStaleToken)},
+		"stale token forced":       {holding, forceRelease(7, true).fails(api.CodeStaleToken), forceRelease(7, true)},
+		"current token not forced": {holding, forceRelease(1, true), forceRelease(1, true).fails(api.CodeStaleToken)},
+		"free lock reported held":  {nil, acquire("a", 1), acquire("a", 1).fails(api.CodeLockHeld)},
 		"unexpected error":         {holding, release("a"), release("a").fails("internal")},
 	})
 }
@@ -172,8 +172,8 @@ func TestCheck_UnknownOutcome_MayApplyLateOrNever(t *testing.T) {
 	for name, ops := range map[string][]Operation{
 		"never":       inOrder(put("x", 0).unknown(), getMissing()),
 		"late":        inOrder(put("x", 0).unknown(), put("y", 1), get("y", 1), get("x", 2)),
-		"grant":       inOrder(acquire("a", 0).unknown(), acquire("b", 1).fails(api.LockHeld), put("x", 2).withToken(1)),
-		"grant ended": inOrder(acquire("a", 0).unknown(), acquire("b", 1).fails(api.LockHeld), acquire("c", 2)),
+		"grant":       inOrder(acquire("a", 0).unknown(), acquire("b", 1).fails(api.CodeLockHeld), put("x", 2).withToken(1)),
+		"grant ended": inOrder(acquire("a", 0).unknown(), acquire("b", 1).fails(api.CodeLockHeld), acquire("c", 2)),
 		"release":     inOrder(acquire("a", 1), release("a").unknown(), renew("a", 1), acquire("b", 2)),
 	} {
 		if err := Check(ops, time.Minute); err != nil {
@@ -186,7 +186,7 @@ func TestCheck_UnknownOutcome_MayApplyLateOrNever(t *testing.T) {
 func TestCheck_ConditionOnMissingValue_DependsOnToken(t *testing.T) {
 	deleted := inOrder(acquire("a", 1), put("x", 2), del())
 	regranted := append(slices.Clone(deleted), release("a"), acquire("b", 4))
-	create, changed := put("y", 5).ifVersion(0), put("y", 3).ifVersion(0).fails(api.ValueChanged)
+	create, changed := put("y", 5).ifVersion(0), put("y", 3).ifVersion(0).fails(api.CodeVersionMismatch)
 	for name, c := range map[string]struct {
 		prefix, ops []Operation
 		want        error

@@ -92,8 +92,8 @@ func makeStrict(part any) any {
 		if values, extensible := part["x-extensible-enum"]; extensible {
 			part["enum"] = values
 		}
-		if _, later := part["LaterEvent"]; later {
-			part["LaterEvent"] = false
+		if _, later := part["UnknownEvent"]; later {
+			part["UnknownEvent"] = false
 		}
 		_, explicit := part["additionalProperties"]
 		if part["type"] != nil && part["properties"] != nil && !explicit {

@@ -26,8 +26,8 @@ components:
       anyOf:
         - {type: object, required: [event, n], properties: {event: {const: a}, n: {type: integer}}}
         - {type: object, required: [event], properties: {event: {const: b}}}
-        - {$ref: '#/components/schemas/LaterEvent'}
-    LaterEvent: {type: object, required: [event]}
+        - {$ref: '#/components/schemas/UnknownEvent'}
+    UnknownEvent: {type: object, required: [event]}
     Problem: {type: object, required: [code], properties: {code: {type: string}}}
 `
 

@@ -20,12 +20,12 @@ type Request struct {
 }
 
 // ToRequest translates a hold, resume, renew or release request. For any other operation, Method is empty.
-func ToRequest(c *api.PipelineCall) Request {
+func ToRequest(c *api.PipelineRequest) Request {
 	r := Request{Path: "/v1/locks/" + c.Name, Form: url.Values{}, Query: url.Values{}}
 	if c.Kind == "election" {
 		r.Path = "/v1/elections/" + c.Name
 	}
-	switch c.Do {
+	switch c.Op {
 	case "hold", "resume":
 		r.Method, r.Path = http.MethodPost, r.Path+"/hold"
 		if c.Names != nil {
@@ -37,12 +37,12 @@ func ToRequest(c *api.PipelineCall) Request {
 		r.Method = http.MethodDelete
 	}
 	for name, value := range map[string]string{"owner": c.Owner, "ttl": c.TTL, "wait": c.Wait, "mode": c.Mode,
-		"round": c.Round, "next": c.Next, "value": c.Value, "names": strings.Join(c.Names, ",")} {
+		"round": c.Round, "next_run_in": c.NextRunIn, "value": c.Value, "names": strings.Join(c.Names, ",")} {
 		if value != "" {
 			r.Form.Set(name, value)
 		}
 	}
-	for name, value := range map[string]int{"limit": c.Limit, "attempts": c.Attempts} {
+	for name, value := range map[string]int{"limit": c.Limit, "max_attempts": c.MaxAttempts} {
 		if value > 0 {
 			r.Form.Set(name, strconv.Itoa(value))
 		}
@@ -50,11 +50,11 @@ func ToRequest(c *api.PipelineCall) Request {
 	for key, value := range c.Metadata {
 		r.Form.Set("metadata."+key, value)
 	}
-	if c.Unused {
-		r.Query.Set("unused", "true")
+	if c.NotStarted {
+		r.Query.Set("not_started", "true")
 	}
-	if c.Exit != nil {
-		r.Query.Set("exit", strconv.Itoa(*c.Exit))
+	if c.ExitCode != nil {
+		r.Query.Set("exit_code", strconv.Itoa(*c.ExitCode))
 	}
 	if c.Token > 0 {
 		r.Query.Set("token", strconv.FormatUint(c.Token, 10))

@@ -8,7 +8,7 @@ import (
 )
 
 // acquireInSession acquires the lock nightly in a session, and returns its stream.
-func (s *fakeSidecar) acquireInSession(session *Session, token int) (*Lock, *fakeRequest) {
+func (s *fakeSidecar) acquireInSession(session *LockGroup, token int) (*Lock, *fakeRequest) {
 	s.t.Helper()
 	a := startAcquire(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
 	stream := s.expect("POST /v1/locks/nightly/hold")
@@ -23,13 +23,13 @@ func (s *fakeSidecar) acquireInSession(session *Session, token int) (*Lock, *fak
 
 func TestSession_OneLockLost_CancelsAll(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		session := s.newClient().NewSession(background)
+		session := s.newClient().NewLockGroup(background)
 		first, stream := s.acquireInSession(session, 7)
 		second, _ := s.acquireInSession(session, 8)
 		wantAlive(t, session.Context())
-		stream.sendLines(`{"event":"lost","reason":"forced","why":"stuck"}`)
+		stream.sendLines(`{"event":"lost","reason":"force_released","message":"stuck"}`)
 		for _, ctx := range []context.Context{session.Context(), first.Context(), second.Context()} {
-			wantLost(t, ctx, LostError{Token: 7, Reason: reasonForced, Why: "stuck"})
+			wantLost(t, ctx, LostError{Token: 7, Reason: reasonForceReleased, Message: "stuck"})
 		}
 		if _, err := session.TryLock(background, "other", LockOptions{}); !errors.Is(err, ErrLost) {
 			t.Errorf("TryLock after the loss: %v", err)
@@ -51,7 +51,7 @@ func TestSession_MachineSuspended_ErrReportsLoss(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c, clock := s.newClient(), &skewedClock{}
 		c.now = clock.now
-		session := c.NewSession(background)
+		session := c.NewLockGroup(background)
 		_, stream := s.acquireInSession(session, 7)
 		stream.mute(true)
 		clock.suspend(20 * time.Second)
@@ -63,7 +63,7 @@ func TestSession_MachineSuspended_ErrReportsLoss(t *testing.T) {
 
 func TestSession_LockReleased_OthersStayHeld(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		session := s.newClient().NewSession(background)
+		session := s.newClient().NewLockGroup(background)
 		first, _ := s.acquireInSession(session, 7)
 		second, _ := s.acquireInSession(session, 8)
 		s.releaseLock(first)
@@ -86,13 +86,13 @@ func TestSession_LockReleased_OthersStayHeld(t *testing.T) {
 
 func TestSession_Canceled_InterruptsWaitingCalls(t *testing.T) {
 	cause := errors.New("the program stops")
-	for want, end := range map[error]func(*Session, context.CancelCauseFunc){
-		ErrReleased: func(s *Session, _ context.CancelCauseFunc) { _ = s.Release(background) },
-		cause:       func(_ *Session, cancel context.CancelCauseFunc) { cancel(cause) },
+	for want, end := range map[error]func(*LockGroup, context.CancelCauseFunc){
+		ErrReleased: func(s *LockGroup, _ context.CancelCauseFunc) { _ = s.Release(background) },
+		cause:       func(_ *LockGroup, cancel context.CancelCauseFunc) { cancel(cause) },
 	} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			ctx, cancel := context.WithCancelCause(background)
-			session := s.newClient().NewSession(ctx)
+			session := s.newClient().NewLockGroup(ctx)
 			a := startAcquire(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
 			stream := s.expect("POST /v1/locks/nightly/hold")
 			stream.sendQueued(1)
@@ -110,7 +110,7 @@ func TestSession_Canceled_InterruptsWaitingCalls(t *testing.T) {
 // Release cannot see a lock that has just been granted but not yet returned.
 func TestSession_ReleasedDuringGrant_ReleasesLock(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		session, goOn := s.newClient().NewSession(background), make(chan struct{})
+		session, goOn := s.newClient().NewLockGroup(background), make(chan struct{})
 		a := startAcquire(func(ctx context.Context) (*Lock, error) {
 			return session.Lock(ctx, "nightly", LockOptions{OnQueued: func(int) { <-goOn }})
 		})
@@ -122,7 +122,7 @@ func TestSession_ReleasedDuringGrant_ReleasesLock(t *testing.T) {
 		}
 		close(goOn)
 		release := s.expect("DELETE /v1/locks/nightly")
-		if !release.query.Has("unused") {
+		if !release.query.Has("not_started") {
 			t.Errorf("released with %v", release.query)
 		}
 		release.respondReleased()

@@ -10,20 +10,20 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// handoverCommand implements `sidelock handover NAME`.
-type handoverCommand struct {
+// transferLeaderCommand implements `sidelock transfer-leader NAME`.
+type transferLeaderCommand struct {
 	Name string
 	adminFlags
 }
 
-const handoverHelp = `Transfer leadership to the candidate that has waited longest. The leader stops
+const transferLeaderHelp = `Transfer leadership to the candidate that has waited longest. The leader stops
 its work first. If it campaigns again, it joins the back of the queue.
 
 Like release --force, this must run on a sidecar's machine as that sidecar's
 user or root, or with an API key that has admin permission.`
 
 // Run force-releases the current leadership and waits until another candidate takes over.
-func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
+func (h *transferLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	cl, err := h.adminClient(ctx, c)
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
 		false)
 	switch stale, unknown := errors.Is(err, client.ErrStaleToken), errors.Is(err, client.ErrOutcomeUnknown); {
 	case stale && unknown: // probably released by an attempt whose response was lost
-		released = &api.Forced{Owner: before.Leader.Owner, Token: before.Leader.Token}
+		released = &api.ForceReleaseResponse{Owner: before.Leader.Owner, Token: before.Leader.Token}
 	case stale:
 		return fmt.Errorf("nothing was done: the leader of election %s has just changed", h.Name)
 	case unknown:
@@ -49,12 +49,12 @@ func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return err
 	}
-	timeout := released.FreeIn.Duration() + handoverTimeout
+	timeout := released.FreeIn.Duration() + transferTimeout
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("election %s still has no leader after %s", h.Name,
 		formatDuration(timeout)))
 	defer cancel()
 	var after *api.Election
-	pollUntil(ctx, handoverPollInterval, func() bool {
+	pollUntil(ctx, transferPollInterval, func() bool {
 		after, err = cl.GetElection(ctx, h.Name)
 		return err == nil && after.Leader != nil && after.Leader.Token > released.Token
 	})
@@ -65,8 +65,8 @@ func (h *handoverCommand) Run(ctx context.Context, c *invocation) error {
 	return nil
 }
 
-// Timing of `sidelock handover`.
+// Timing of `sidelock transfer-leader`.
 const (
-	handoverTimeout      = 5 * time.Second // for the next candidate to take over after the leader stops
-	handoverPollInterval = 50 * time.Millisecond
+	transferTimeout      = 5 * time.Second // for the next candidate to take over after the leader stops
+	transferPollInterval = 50 * time.Millisecond
 )

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+)
+
+// leaderCommand implements `sidelock leader NAME`.
+type leaderCommand struct {
+	Name string
+	readFlags
+}
+
+const leaderHelp = `Print the owner and the value of an election's leader on one line, separated by
+a tab. A script can get the address that the leader has published with:
+
+  leader=$(sidelock leader scheduler) || exit
+  address=$(echo "$leader" | cut -f 2)
+
+The read is linearizable, so it fails with exit code 1 if the cluster has no
+quorum. If the election has no leader, the exit code is 4.`
+
+// Run prints the leader. Unlike show, it never falls back to the sidecar's last known state, because scripts act on
+// its output.
+func (l *leaderCommand) Run(ctx context.Context, c *invocation) error {
+	cl, err := l.admin(c)
+	if err != nil {
+		return err
+	}
+	election, err := cl.GetElection(ctx, l.Name)
+	if err != nil {
+		return err
+	}
+	if l.json() {
+		c.out.json(election)
+	}
+	leader := election.Leader
+	// A force-released leader is listed until it has stopped, but it no longer leads.
+	if leader == nil || leader.EndReason != "" {
+		return &exitError{code: ExitNoLeader, text: fmt.Sprintf("election %s has no leader", l.Name)}
+	}
+	if !l.json() {
+		c.out.write(sanitize(leader.Owner) + "\t" + sanitize(leader.Value) + "\n")
+	}
+	return nil
+}

@@ -1,0 +1,114 @@
+// Human-readable formatting. Nothing here touches the DOM.
+
+export const pluralize = (n, singular, plural = `${singular}s`) => `${n} ${n === 1 ? singular : plural}`;
+
+export const capitalize = (s) => s.charAt(0).toUpperCase() + s.slice(1);
+
+/**
+ * Formats a duration with its two largest units, such as 8m 12s. It rounds down so that remaining time is never
+ * overstated.
+ */
+export function formatDuration(ms) {
+  const s = Math.floor(Math.max(0, ms) / 1000);
+  if (s < 60) return `${s}s`;
+  if (s < 3600) return `${Math.floor(s / 60)}m ${pad(s % 60)}s`;
+  if (s < 86400) return `${Math.floor(s / 3600)}h ${pad(Math.floor(s / 60) % 60)}m`;
+  return `${Math.floor(s / 86400)}d ${pad(Math.floor(s / 3600) % 24)}h`;
+}
+
+const pad = (n) => String(n).padStart(2, '0');
+
+/** Like duration, but with subsecond precision for short durations. */
+export const formatPreciseDuration = (ms) =>
+  (ms < 1000 ? `${ms}ms` : ms < 10000 ? `${(Math.floor(ms / 100) / 10).toFixed(1)}s` : formatDuration(ms));
+
+/** Formats an RFC 3339 timestamp as a time of day, adding the date unless it is today. */
+export function formatTime(at) {
+  const t = new Date(at);
+  const time = t.toLocaleTimeString('en-GB');
+  return t.toDateString() === new Date().toDateString() ? time : `${t.toLocaleDateString('sv-SE')} ${time}`;
+}
+
+const collectionPaths = { lock: 'v1/locks', election: 'v1/elections' };
+export const resourcePath = ({ kind, name }) => `${collectionPaths[kind]}/${encodeURIComponent(name)}`;
+
+/** Returns the holders of a lock or the leader of an election. */
+export const holdersOf = (item) => item.holders ?? (item.leader ? [item.leader] : []);
+
+/** Returns a predicate that matches texts containing any word of the search. */
+export function createMatcher(search) {
+  const terms = search.toLowerCase().split(/\s+/).filter(Boolean);
+  return (...texts) => terms.length === 0 || texts.some((t) => terms.some((w) => t.toLowerCase().includes(w)));
+}
+
+/**
+ * Returns an owner's host and a command that kills it, or null unless `sidelock run` or the Go client generated the
+ * name.
+ */
+export function parseOwnerProcess(owner) {
+  const [, host, pid] = /^([A-Za-z0-9][\w.-]*):([2-9]|[1-9]\d{1,6})$/.exec(owner) ?? [];
+  return pid ? { host, command: `kill -9 ${pid}` } : null;
+}
+
+const terminalEvents = new Set(['released', 'expired', 'disconnected', 'force_released']);
+
+/** Reports whether an event ends a grant. */
+export const isTerminalEvent = (event) => terminalEvents.has(event);
+
+/** Describes the state of a job's latest round and when the next one is due. */
+export function describeRound(round) {
+  const outcome = round.state === 'failed' ? `failed with exit code ${round.exit_code}`
+    : round.state === 'lost' ? 'started but did not finish' : round.state === 'done' ? 'is done' : 'is running';
+  const due = round.next_run_at && Date.parse(round.next_run_at) < Date.now() ? 'is overdue'
+    : round.next_run_at && `is due at ${formatTime(round.next_run_at)}`;
+  const facts = `${round.owner}, ${formatTime(round.started_at)}, ${formatPreciseDuration(round.duration_ms)}`;
+  return `Round ${round.name} ${outcome}: ${facts}${due ? `. The next one ${due}` : ''}`;
+}
+
+const renewErrors = {
+  no_leader: 'there is no Raft leader',
+  no_quorum: 'there is no quorum',
+  outcome_unknown: 'no response was received',
+};
+
+/** Describes why a renewal failed, falling back to the error code. */
+export const describeRenewError = (code) => renewErrors[code] ?? code;
+
+/** Reports whether the cluster can grant and renew. If it cannot, cluster time is stopped. */
+export const hasQuorum = (cluster) => cluster.raft_leader !== null && cluster.failure_tolerance >= 0;
+
+const severities = { healthy: 'good', degraded: 'warn', full: 'bad', unavailable: 'bad' };
+
+/** Returns the cluster's health as `sidelock status` prints it: {severity, headline, details}. */
+export function summarizeHealth({ health }) {
+  return {
+    severity: severities[health.state],
+    headline: capitalize(health.message),
+    details: [...health.causes, ...health.notes].join('. '),
+  };
+}
+
+/** Describes the changes between two /v1/cluster responses: [{message, bad}]. */
+export function diffCluster(previous, current) {
+  const nameOf = (m) => m.name || m.id;
+  const previousByID = new Map(previous.members.map((m) => [m.id, m]));
+  const currentIDs = new Set(current.members.map((m) => m.id));
+  const changes = previous.members.filter((m) => !currentIDs.has(m.id)).map((m) => ({ message: `${nameOf(m)} left` }));
+  for (const m of current.members) {
+    const old = previousByID.get(m.id);
+    if (!old) changes.push({ message: `${nameOf(m)} joined as ${m.role}` });
+    else if (old.role !== m.role) changes.push({ message: `${nameOf(m)} is now ${m.role}, was ${old.role}` });
+    if (!old || old.healthy === m.healthy) continue;
+    if (m.healthy) changes.push({ message: `${nameOf(m)} is reachable again` });
+    else changes.push({ message: `${nameOf(m)} is unreachable`, bad: true });
+  }
+  const leader = current.raft_leader;
+  if (!leader && previous.raft_leader) changes.push({ message: 'There is no Raft leader', bad: true });
+  if (leader && leader.id !== previous.raft_leader?.id) {
+    changes.push({ message: `${nameOf(leader)} is the Raft leader` });
+  }
+  return changes;
+}
+
+/** Splits a name after each separator, where a line may wrap. */
+export const splitAtSeparators = (name) => name.split(/(?<=[._:@/,=-])(?=[^._:@/,=-])/);
