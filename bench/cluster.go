@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,6 +23,7 @@ import (
 // cluster is a set of sidelock processes started for one measurement.
 type cluster struct {
 	dir   string
+	flags []string   // command line that all nodes have in common
 	args  [][]string // command line of each node
 	nodes []*exec.Cmd
 	api   []string // host:port of each node's API
@@ -35,7 +37,7 @@ const (
 // statusClient queries the state of the cluster, separately from the measured load.
 var statusClient = &http.Client{Timeout: 5 * time.Second}
 
-var program = flag.String("program", "", "measure this program instead of the present code")
+var program = flag.String("program", "", "path of the sidelock binary to measure; by default it is built from source")
 
 func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "sidelock-bench-")
@@ -60,17 +62,14 @@ func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
 	for i := range n {
 		join = append(join, "127.0.0.1:"+ports[n+i])
 	}
+	cl.flags = []string{bin, "serve", "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024",
+		"--log-level", "warn"}
+	if n > 1 {
+		voters := strconv.Itoa(min(n, maxVoters))
+		cl.flags = append(cl.flags, "--bootstrap-expect", voters, "--voters", voters, "--join", strings.Join(join, ","))
+	}
 	for i := range n {
-		args := []string{bin, "serve", "--node", fmt.Sprintf("n%d", i+1), "--data-dir", filepath.Join(dir, strconv.Itoa(i)),
-			"--api-addr", "127.0.0.1:" + ports[i],
-			"--peer-addr", join[i], "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024", "--log-level",
-			"warn"}
-		if n > 1 {
-			args = append(args, "--cluster-size", strconv.Itoa(min(n, maxVoters)), "--voters", strconv.Itoa(min(n, maxVoters)),
-				"--join", strings.Join(join, ","))
-		}
-		cl.args, cl.nodes, cl.api = append(cl.args, args), append(cl.nodes, nil), append(cl.api, "127.0.0.1:"+ports[i])
-		if err := cl.start(i); err != nil {
+		if err := cl.addNode(ports[i], ports[n+i]); err != nil {
 			cl.stop()
 			return nil, err
 		}
@@ -80,6 +79,28 @@ func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
 		return nil, err
 	}
 	return cl, nil
+}
+
+// addNode starts an additional node on the given ports.
+func (cl *cluster) addNode(apiPort, peerPort string, extraFlags ...string) error {
+	i, addr := len(cl.nodes), "127.0.0.1:"+apiPort
+	own := []string{"--node", fmt.Sprintf("n%d", i+1), "--data-dir", filepath.Join(cl.dir, strconv.Itoa(i)),
+		"--api-addr", addr, "--peer-addr", "127.0.0.1:" + peerPort}
+	cl.args = append(cl.args, slices.Concat(cl.flags, own, extraFlags))
+	cl.nodes, cl.api = append(cl.nodes, nil), append(cl.api, addr)
+	return cl.start(i)
+}
+
+// addProxy starts a proxy as the last node and waits until it is ready.
+func (cl *cluster) addProxy(ctx context.Context) error {
+	ports, err := freePorts(2)
+	if err != nil {
+		return err
+	}
+	if err := cl.addNode(ports[0], ports[1], "--role", "proxy"); err != nil {
+		return err
+	}
+	return cl.waitReady(ctx)
 }
 
 // start starts or restarts node i.
@@ -126,7 +147,7 @@ func (cl *cluster) waitReady(ctx context.Context) error {
 			}
 			select {
 			case <-ctx.Done():
-				return fmt.Errorf("wait until the sidecar at %s is ready: %w", addr, ctx.Err())
+				return fmt.Errorf("node at %s did not become ready: %w", addr, ctx.Err())
 			case <-time.After(20 * time.Millisecond):
 			}
 		}
@@ -150,7 +171,7 @@ func (cl *cluster) targetAddrs(via string) ([]string, error) {
 		}
 	}
 	if via != "leader" && via != "follower" {
-		return nil, fmt.Errorf("-via %s: all, leader or follower", via)
+		return nil, fmt.Errorf("invalid -via %q: must be all, leader or follower", via)
 	}
 	return chosen, nil
 }
@@ -172,7 +193,7 @@ func (cl *cluster) leader() (int, error) {
 			return i, nil
 		}
 	}
-	return 0, errors.New("the group has no Raft leader")
+	return 0, errors.New("the cluster has no Raft leader")
 }
 
 // cpuTime returns the total CPU time that the nodes have used so far.
@@ -196,7 +217,7 @@ func (cl *cluster) stop() {
 }
 
 // processCPU returns the CPU time of a process, or zero if the system has no /proc. It sums over the threads because
-// /proc/PID/stat counts in units of 10 ms, which is more than an idle sidecar uses in a second.
+// /proc/PID/stat counts in units of 10 ms, which is more than an idle node uses in a second.
 func processCPU(pid int) (total time.Duration) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // fails only for a malformed pattern
 	for _, t := range threads {

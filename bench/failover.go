@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"slices"
@@ -12,7 +14,7 @@ import (
 	"time"
 )
 
-// failoverResult summarizes how long a cluster was unavailable over several kills of its Raft leader.
+// failoverResult summarizes how long a cluster was unavailable over several failures of its Raft leader.
 type failoverResult struct {
 	Nodes   int     `json:"nodes"`
 	Clients int     `json:"clients"`
@@ -29,11 +31,24 @@ func (o failoverResult) String() string {
 		"", o.Nodes, o.Clients, o.Trials, o.Median, o.P90, o.Worst)
 }
 
-// killInterval is the pause between the recovery of the killed node and the next kill.
-const killInterval = 300 * time.Millisecond
+// The values of -fault.
+const (
+	// faultKill kills the process. The kernel closes its connections, so the other nodes notice immediately.
+	faultKill = "kill"
+	// faultFreeze suspends the process. Its connections stay open and silent, as they do when a host fails, so the
+	// other nodes must wait for a timeout.
+	faultFreeze = "freeze"
+)
 
-// measureFailover kills the Raft leader with SIGKILL o.failover times and measures the time from each kill to the
-// first successful acquire through a surviving node. Meanwhile, clients acquire and release locks through all nodes.
+// The pause before each fault is faultInterval plus up to faultJitter, so that faults are not synchronized with
+// heartbeats and election timers.
+const (
+	faultInterval = 300 * time.Millisecond
+	faultJitter   = 500 * time.Millisecond
+)
+
+// measureFailover fails the Raft leader o.failover times. Meanwhile, clients acquire and release locks through all
+// nodes.
 func measureFailover(ctx context.Context, cl *cluster, o options, clients int) (failoverResult, error) {
 	loading, stop := context.WithCancel(ctx)
 	var load sync.WaitGroup
@@ -44,24 +59,12 @@ func measureFailover(ctx context.Context, cl *cluster, o options, clients int) (
 	}
 	var gaps []time.Duration
 	for trial := range o.failover {
-		sleep(ctx, killInterval)
-		leader, err := cl.leader()
+		sleep(ctx, faultInterval+rand.N(faultJitter))
+		gap, err := cl.failLeader(ctx, o, trial)
 		if err != nil {
 			return failoverResult{}, err
 		}
-		survivor := cl.api[(leader+1+trial%(o.nodes-1))%o.nodes]
-		killed := time.Now()
-		if err := cl.nodes[leader].Process.Signal(syscall.SIGKILL); err != nil {
-			return failoverResult{}, err
-		}
-		if err := acquireOnce(ctx, survivor, fmt.Sprintf("trial-%d", trial)); err != nil {
-			return failoverResult{}, err
-		}
-		gaps = append(gaps, time.Since(killed))
-		cl.nodes[leader].Wait()
-		if err := cl.start(leader); err != nil {
-			return failoverResult{}, err
-		}
+		gaps = append(gaps, gap)
 		if err := cl.waitReady(ctx); err != nil {
 			return failoverResult{}, err
 		}
@@ -73,14 +76,43 @@ func measureFailover(ctx context.Context, cl *cluster, o options, clients int) (
 		Median: at(n / 2), P90: at(n * 9 / 10), Worst: at(n - 1)}, nil
 }
 
-// acquireOnce acquires a free lock, retrying immediately whenever the request is rejected.
-func acquireOnce(ctx context.Context, addr, name string) error {
+// failLeader injects o.fault into the Raft leader and returns the time until an acquire through another node
+// succeeds. It then resumes or restarts the failed node.
+func (cl *cluster) failLeader(ctx context.Context, o options, trial int) (time.Duration, error) {
+	leader, err := cl.leader()
+	if err != nil {
+		return 0, err
+	}
+	survivor := cl.api[(leader+1+trial%(o.nodes-1))%o.nodes]
+	if o.via == "proxy" {
+		survivor = cl.api[len(cl.api)-1]
+	}
+	sig := syscall.SIGKILL
+	if o.fault == faultFreeze {
+		sig = syscall.SIGSTOP
+	}
+	process, start := cl.nodes[leader].Process, time.Now()
+	if err := process.Signal(sig); err != nil {
+		return 0, err
+	}
+	err = acquireFreeLock(ctx, survivor)
+	gap := time.Since(start)
+	if o.fault == faultFreeze {
+		return gap, errors.Join(err, process.Signal(syscall.SIGCONT))
+	}
+	_ = cl.nodes[leader].Wait() // reports the signal
+	return gap, errors.Join(err, cl.start(leader))
+}
+
+// acquireFreeLock acquires a lock, retrying immediately whenever the request is rejected. Each attempt uses a new
+// name, because an attempt with an unknown outcome may have acquired its lock.
+func acquireFreeLock(ctx context.Context, addr string) error {
 	for ctx.Err() == nil {
 		c, err := dial(addr)
 		if err != nil {
 			return err
 		}
-		status, err := c.do(http.MethodPost, "/v1/locks/"+name, "ttl=1s")
+		status, err := c.do(http.MethodPost, fmt.Sprintf("/v1/locks/trial-%d", rand.Uint64()), "ttl=5s")
 		c.Close()
 		if err != nil {
 			return err
@@ -114,26 +146,38 @@ func runFailover(ctx context.Context, o options) error {
 		fmt.Println(failoverHeader)
 	}
 	for _, o.nodes = range o.clusterSizes {
-		cl, err := startCluster(ctx, o.nodes, o.timing)
+		if err := runFailoverCluster(ctx, o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// runFailoverCluster starts a cluster of o.nodes members and prints one row for each client count.
+func runFailoverCluster(ctx context.Context, o options) error {
+	cl, err := startCluster(ctx, o.nodes, o.timing)
+	if err != nil {
+		return err
+	}
+	defer cl.stop()
+	if o.via == "proxy" {
+		if err := cl.addProxy(ctx); err != nil {
+			return err
+		}
+	}
+	for _, clients := range o.clients {
+		r, err := measureFailover(ctx, cl, o, clients)
 		if err != nil {
 			return err
 		}
-		for _, clients := range o.clients {
-			r, err := measureFailover(ctx, cl, o, clients)
-			if err != nil {
-				cl.stop()
-				return err
-			}
-			if o.json {
-				err = json.NewEncoder(os.Stdout).Encode(r)
-			} else {
-				_, err = fmt.Println(r)
-			}
-			if err != nil {
-				return err
-			}
+		if o.json {
+			err = json.NewEncoder(os.Stdout).Encode(r)
+		} else {
+			_, err = fmt.Println(r)
 		}
-		cl.stop()
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // dataPoint is one measurement of a cost at a given scale.
 type dataPoint struct {
-	Of    string  `json:"of"` // the scaled quantity: locks, sidecars or waiters
+	Of    string  `json:"of"` // the scaled quantity: locks, nodes or waiters
 	Count int     `json:"count"`
 	Cost  string  `json:"cost"`
 	Value float64 `json:"value"`
@@ -20,22 +20,21 @@ type dataPoint struct {
 
 // The scales at which costs are measured.
 var (
-	lockCounts    = []int{1, 10, 100, 1_000, 10_000, 100_000, 1_000_000}
-	sidecarCounts = []int{1, 3, 5, 10, 20, 50}
-	waiterCounts  = []int{1, 10, 100, 1_000, 10_000}
+	lockCounts   = []int{1, 10, 100, 1_000, 10_000, 100_000, 1_000_000}
+	nodeCounts   = []int{1, 3, 5, 10, 20, 50}
+	waiterCounts = []int{1, 10, 100, 1_000, 10_000}
 )
 
 const (
 	growthRunDuration = 5 * time.Second
 	preloadClients    = 128  // clients that acquire the locks
-	waitersPerSidecar = 1500 // connections that one address may open to a sidecar
+	waitersPerNode    = 1500 // connections that one address may open to a node
 )
 
-// runGrowth measures how costs grow with the number of locks, of sidecars, and of waiters for one
-// lock.
+// runGrowth measures how costs grow with the number of locks, of nodes, and of waiters for one lock.
 func runGrowth(ctx context.Context, o options) error {
 	o.duration, o.warmup, o.via = growthRunDuration, time.Second, "all"
-	for _, grow := range []func(context.Context, options, func(dataPoint)) error{scaleLocks, scaleSidecars, scaleWaiters} {
+	for _, grow := range []func(context.Context, options, func(dataPoint)) error{scaleLocks, scaleNodes, scaleWaiters} {
 		err := grow(ctx, o, func(p dataPoint) {
 			if o.json {
 				_ = json.NewEncoder(os.Stdout).Encode(p)
@@ -77,14 +76,14 @@ func scaleLocks(ctx context.Context, o options, emit func(dataPoint)) error {
 		if err != nil {
 			return err
 		}
-		emit(dataPoint{"locks", count, "acquire, median (ms)", r.P50})
-		emit(dataPoint{"locks", count, "acquire, 99 % (ms)", r.P99})
-		emit(dataPoint{"locks", count, "memory of a node (MiB)", float64(cl.memory()) / 3 / (1 << 20)})
+		emit(dataPoint{"locks", count, "acquire latency, p50 (ms)", r.P50})
+		emit(dataPoint{"locks", count, "acquire latency, p99 (ms)", r.P99})
+		emit(dataPoint{"locks", count, "memory per node (MiB)", float64(cl.memory()) / 3 / (1 << 20)})
 		took, err := cl.restartFollower(ctx)
 		if err != nil {
 			return err
 		}
-		emit(dataPoint{"locks", count, "restart of a node (s)", took.Seconds()})
+		emit(dataPoint{"locks", count, "node restart time (s)", took.Seconds()})
 	}
 	return nil
 }
@@ -130,8 +129,8 @@ func (cl *cluster) restartFollower(ctx context.Context) (time.Duration, error) {
 	return time.Since(start), err
 }
 
-func scaleSidecars(ctx context.Context, o options, emit func(dataPoint)) error {
-	for _, count := range sidecarCounts {
+func scaleNodes(ctx context.Context, o options, emit func(dataPoint)) error {
+	for _, count := range nodeCounts {
 		cl, err := startCluster(ctx, count, o.timing)
 		if err != nil {
 			return err
@@ -145,15 +144,15 @@ func scaleSidecars(ctx context.Context, o options, emit func(dataPoint)) error {
 		if err != nil {
 			return err
 		}
-		emit(dataPoint{"sidecars", count, "acquire, median (ms)", r.P50})
-		emit(dataPoint{"sidecars", count, "processor time of an idle one (ms/s)", idle.NodeCPU / 1000 / float64(count)})
+		emit(dataPoint{"nodes", count, "acquire latency, p50 (ms)", r.P50})
+		emit(dataPoint{"nodes", count, "idle CPU time per node (ms/s)", idle.NodeCPU / 1000 / float64(count)})
 	}
 	return nil
 }
 
 func scaleWaiters(ctx context.Context, o options, emit func(dataPoint)) error {
 	for _, count := range waiterCounts {
-		cl, err := startCluster(ctx, max(3, (count+waitersPerSidecar-1)/waitersPerSidecar), o.timing)
+		cl, err := startCluster(ctx, max(3, (count+waitersPerNode-1)/waitersPerNode), o.timing)
 		if err != nil {
 			return err
 		}
@@ -163,7 +162,7 @@ func scaleWaiters(ctx context.Context, o options, emit func(dataPoint)) error {
 		if err != nil {
 			return err
 		}
-		emit(dataPoint{"waiters", count, "hand-over of the lock (ms)", 1000 / r.PerSecond})
+		emit(dataPoint{"waiters", count, "lock handoff time (ms)", 1000 / r.PerSecond})
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func (c *conn) read() (int, error) {
 		return 0, err
 	}
 	if len(line) < 12 {
-		return 0, fmt.Errorf("status line %q", line)
+		return 0, fmt.Errorf("malformed status line %q", line)
 	}
 	status, err := strconv.Atoi(string(line[9:12]))
 	if err != nil {

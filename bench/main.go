@@ -26,6 +26,7 @@ type options struct {
 	json         bool
 	growth       bool
 	failover     int
+	fault        string
 	clusterSizes []int // used by -failover
 }
 
@@ -51,19 +52,19 @@ func main() {
 
 func parseFlags() (options, error) {
 	var o options
-	clients := flag.String("clients", "1,64,256", "numbers of clients, one run each")
-	flag.StringVar(&o.work, "work", "acquire", "acquire, pipeline, lock, renew, read, handover, idle or hold")
-	flag.IntVar(&o.nodes, "nodes", 3, "sidecars")
-	flag.DurationVar(&o.duration, "for", 10*time.Second, "length of each run")
-	flag.DurationVar(&o.warmup, "warmup", 2*time.Second, "not counted, before each run")
-	flag.IntVar(&o.rate, "rate", 0, "requests per second on a fixed schedule; 0: as fast as they are answered")
-	flag.IntVar(&o.leases, "leases", 10000, "locks held, for renew, read and hold")
-	flag.StringVar(&o.via, "via", "all", "which sidecars are driven: all, leader or follower")
-	flag.StringVar(&o.timing, "raft-timing", "lan", "timing profile of the group")
-	flag.IntVar(&o.failover, "failover", 0,
-		"kill the Raft leader so often, without load and with it, and print how long the next acquire took; -work is ignored")
+	clients := flag.String("clients", "1,64,256", "comma-separated client counts, one run for each")
+	flag.StringVar(&o.work, "work", "acquire", "workload: acquire, pipeline, lock, renew, read, handover, idle or hold")
+	flag.IntVar(&o.nodes, "nodes", 3, "number of nodes")
+	flag.DurationVar(&o.duration, "for", 10*time.Second, "duration of each run")
+	flag.DurationVar(&o.warmup, "warmup", 2*time.Second, "duration of the unmeasured warmup before each run")
+	flag.IntVar(&o.rate, "rate", 0, "requests per second on a fixed schedule (open loop); 0 means closed loop")
+	flag.IntVar(&o.leases, "leases", 10000, "number of held locks for the renew, read and hold workloads")
+	flag.StringVar(&o.via, "via", "all", "nodes that receive requests: all, leader or follower; with -failover, all or proxy")
+	flag.StringVar(&o.timing, "raft-timing", "lan", "Raft timing profile of the cluster")
+	flag.IntVar(&o.failover, "failover", 0, "measure this many failovers of the Raft leader instead of a workload")
+	flag.StringVar(&o.fault, "fault", faultKill, "how -failover fails the leader: kill (SIGKILL) or freeze (SIGSTOP)")
 	flag.BoolVar(&o.growth, "growth", false,
-		"measure how costs grow with the number of locks, of sidecars and of waiters, in some ten minutes; -work is ignored")
+		"measure how costs scale with the number of locks, nodes and waiters instead of a workload (about 10 minutes)")
 	flag.BoolVar(&o.json, "json", false, "print JSON lines instead of a table")
 	flag.Parse()
 	set := map[string]bool{}
@@ -78,12 +79,18 @@ func parseFlags() (options, error) {
 	for _, s := range strings.Split(*clients, ",") {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 0 || n == 0 && o.failover == 0 && o.work != "idle" {
-			return o, fmt.Errorf("-clients %q: numbers from 1, with commas between", *clients)
+			return o, fmt.Errorf("invalid -clients %q: must be comma-separated positive numbers", *clients)
 		}
 		o.clients = append(o.clients, n)
 	}
 	if workloads[o.work] == nil && o.work != "idle" && o.work != "hold" {
-		return o, fmt.Errorf("-work %q: acquire, pipeline, lock, renew, read, handover, idle or hold", o.work)
+		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, idle or hold", o.work)
+	}
+	if o.fault != faultKill && o.fault != faultFreeze {
+		return o, fmt.Errorf("invalid -fault %q: must be kill or freeze", o.fault)
+	}
+	if o.failover > 0 && o.via != "all" && o.via != "proxy" {
+		return o, fmt.Errorf("invalid -via %q: must be all or proxy with -failover", o.via)
 	}
 	return o, nil
 }

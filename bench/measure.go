@@ -62,7 +62,7 @@ func measure(ctx context.Context, cl *cluster, o options, clients int) (result, 
 	if o.rate > 0 {
 		l.interval = time.Duration(clients) * time.Second / time.Duration(o.rate)
 	}
-	sidecars := make([]sharedConns, len(addrs))
+	shared := make([]sharedConns, len(addrs))
 	for i := range clients {
 		c, err := dial(addrs[i%len(addrs)])
 		if err != nil {
@@ -70,7 +70,7 @@ func measure(ctx context.Context, cl *cluster, o options, clients int) (result, 
 		}
 		defer c.Close()
 		l.clients = append(l.clients, &client{conn: c, number: i, addr: addrs[i%len(addrs)],
-			shared: &sidecars[i%len(addrs)]})
+			shared: &shared[i%len(addrs)]})
 	}
 	if l.work.prepare != nil {
 		if err := l.forEachClient(func(c *client) error { return l.work.prepare(c, o, clients) }); err != nil {

@@ -15,7 +15,7 @@ type client struct {
 	*conn
 	number  int
 	addr    string
-	shared  *sharedConns     // shared by all clients of the same sidecar
+	shared  *sharedConns     // shared by all clients of the same node
 	request *pipelineRequest // sent over shared.pipeline
 	names   []string         // locks that the client holds
 	leases  []string
@@ -37,7 +37,7 @@ var workloads = map[string]*workload{
 	"lock":     {prepare: prepareGoClient, step: tryLock},
 }
 
-// sharedConns holds the connections that all clients of one sidecar share.
+// sharedConns holds the connections that all clients of one node share.
 type sharedConns struct {
 	once     sync.Once
 	err      error
@@ -55,14 +55,14 @@ func preparePipeline(c *client, _ options, _ int) error {
 func acquireReleasePipelined(c *client) (time.Duration, error) {
 	name := fmt.Sprintf("own-%d", c.number)
 	start := time.Now()
-	if err := c.shared.pipeline.do(c.request, http.StatusCreated, `,"do":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
+	if err := c.shared.pipeline.do(c.request, http.StatusCreated, `,"op":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
 		return 0, err
 	}
 	took := time.Since(start)
-	return took, c.shared.pipeline.do(c.request, http.StatusOK, `,"do":"release","name":"`, name, `","lease":"`, c.request.lease, `"`)
+	return took, c.shared.pipeline.do(c.request, http.StatusOK, `,"op":"release","name":"`, name, `","lease":"`, c.request.lease, `"`)
 }
 
-// prepareGoClient creates one Go client per sidecar, as an application would.
+// prepareGoClient creates one Go client per node, as an application would.
 func prepareGoClient(c *client, _ options, _ int) error {
 	c.shared.once.Do(func() { c.shared.lock, c.shared.err = newLockFunc(c.addr) })
 	return c.shared.err
@@ -154,7 +154,7 @@ func read(c *client) (time.Duration, error) {
 }
 
 // acquireContended waits for the lock that all clients contend for, and releases it immediately. The meaningful
-// result is the throughput: every grant is a handover, so the mean time between grants is the handover latency.
+// result is the throughput: every grant is a handoff, so the mean time between grants is the handoff latency.
 func acquireContended(c *client) (time.Duration, error) {
 	start := time.Now()
 	if err := c.expect("acquire", http.MethodPost, "/v1/locks/contended", "ttl=30s&wait=60s",

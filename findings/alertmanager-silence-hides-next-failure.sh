@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Monitoring
 # Alertmanager 0.35.1: an alert that fires again after a silence is not notified for hours.
 #
 # Expected by most people: a silence of one hour mutes notifications for one hour. If the alert

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Kubernetes tooling
 # k8s.io/apimachinery 0.37.4: a limit for the delay between retries ends the retries.
 #
 # Expected by most people: a wait.Backoff with Duration 1 s, Factor 2, Cap 30 s and Steps 20 makes

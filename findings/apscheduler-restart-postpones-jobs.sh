@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Scheduled jobs
 # APScheduler 3.9.1 for Python: a daily job never runs if the service restarts twice a day.
 #
 # Expected by most people: a job store in a database keeps the time of the next run, so a restart

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # asynq 0.26.0: a unique task that was processed in a group cannot be enqueued again for its TTL.
 #
 # Expected by most people: Unique keeps a second task out of the queue while an equal one waits. The

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # Badger 4.9.6: two serializable transactions both take the last free slot of a semaphore.
 #
 # Expected by most people: transactions are serializable, and the documentation rules out write

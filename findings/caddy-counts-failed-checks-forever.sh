@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Proxies and load balancers
 # Caddy 2.11.9: three failed health checks take a backend out, however long ago the first two were.
 #
 # Expected by most people: with health_fails 3, a backend may miss a check now and then. Only three

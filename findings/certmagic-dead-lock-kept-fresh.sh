@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # certmagic 0.25.6: the lock of a dead process never expires if a living one held it just before.
 #
 # Expected by most people: FileStorage refreshes a lock file every 5 s while the lock is held. If

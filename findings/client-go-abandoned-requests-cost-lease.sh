@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # client-go 0.37.2: requests that nobody waits for any more cost a leader its lease.
 #
 # Expected by most people: a request whose context is cancelled no longer delays the others. The

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # client-go 0.37.2: a paused leader reads that it has a successor, and leads for 10 s more.
 #
 # Expected by most people: a leader stops when it reads that another candidate holds the lease. So

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # client-go 0.37.2: a leader that was cut off for 20 s releases the lease of its successor.
 #
 # Expected by most people: a lease of 15 s and a renew deadline of 10 s keep two leaders 5 s apart.

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # consul/api 1.34.5: a process whose Consul agent hangs is not told that another one has its lock.
 #
 # Expected by most people: the channel of Lock closes when the session has expired, because the

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # consul/api 1.34.3: a lock that survives an outage of 30 s is lost 30 s after the outage.
 #
 # Expected by most people: with MonitorRetries, a lock rides out a time without a Consul leader. A

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Kubernetes tooling
 # controller-runtime 0.25.3: an event cancels the wake-up that was planned for later.
 #
 # Expected by most people: AddAfter, or RequeueAfter in the result of Reconcile, wakes a controller

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Scheduled jobs
 # robfig/cron 3.0.1: a job that panics once never runs again.
 #
 # Expected by most people: Recover logs a panic, so that the job runs again at its next time.

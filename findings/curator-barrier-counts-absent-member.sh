@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # Apache Curator 5.4.0: a process that has given up at a barrier still counts as present.
 #
 # Expected by most people: a DistributedDoubleBarrier for three members opens when three are there.

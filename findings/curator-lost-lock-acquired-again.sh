@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # Apache Curator 5.4.0: a process that has lost its lock acquires it again while another one has it.
 #
 # Expected by most people: acquire returns false while another process has the lock. An

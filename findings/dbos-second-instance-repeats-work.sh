@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # DBOS Transact for Go 1.9.0: a second instance starts all running workflows of the first one again.
 #
 # Expected by most people: a workflow runs on one instance, and PostgreSQL keeps finished steps.

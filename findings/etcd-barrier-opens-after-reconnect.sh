@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # etcd client 3.7.4: a barrier opens for its waiters if they reconnect after a compaction.
 #
 # Expected by most people: Barrier.Wait returns nil when the barrier is released, and an error if it

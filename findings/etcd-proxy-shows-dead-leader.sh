@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # etcd gRPC proxy 3.7.4: a serializable read returns the key of an expired leader forever.
 #
 # Expected by most people: a serializable read can be slightly stale, because a single member

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # etcd client 3.7.4: a candidate that campaigns in a resumed election leads beside another leader.
 #
 # Expected by most people: NewElection and ResumeElection take the same name for the same election.

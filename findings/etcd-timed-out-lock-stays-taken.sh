@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # etcd client 3.7.4: a Lock that timed out can hold the lock, and Unlock refuses to release it.
 #
 # Expected by most people: a Lock or TryLock that returns an error has taken nothing. The

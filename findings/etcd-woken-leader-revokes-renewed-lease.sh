@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # etcd 3.7.5: a leader that wakes up from a pause revokes a lease that has just been renewed.
 #
 # Expected by most people: a lease lasts for its TTL after a renewal. The other members have elected

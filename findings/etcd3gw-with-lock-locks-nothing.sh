@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # etcd3gw 2.0.0 for Python: "with client.lock(NAME):" runs its block while another process holds
 # the lock.
 #

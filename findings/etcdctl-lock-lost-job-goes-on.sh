@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # etcdctl 3.7.4: a job under "etcdctl lock" goes on after the lock is lost, beside the next one.
 #
 # Expected by most people: "etcdctl lock NAME COMMAND" runs the command while it has the lock. If it

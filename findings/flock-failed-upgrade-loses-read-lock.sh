@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # gofrs/flock 0.13.2 on Linux: a failed TryLock loses the read lock, and TryRLock still reports it.
 #
 # Expected by most people: TryLock either takes the write lock or changes nothing. A reader that

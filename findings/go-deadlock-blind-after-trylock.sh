@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # sasha-s/go-deadlock 0.3.9: a failed TryLock makes the detector blind for deadlocks of that lock.
 #
 # Expected by most people: TryLock on a taken lock changes nothing. If the holder never releases the

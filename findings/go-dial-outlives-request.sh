@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # Go 1.26: the dial of an http.Transport goes on after its request has ended, even if no later
 # request can use the connection.
 #

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # Go 1.26 on Linux: a dial with a timeout of 3 s fails each time if the first of two DNS servers is
 # down.
 #

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # Go 1.26: after a failover, an HTTPS client sends requests to the old leader for 20 minutes.
 #
 # Expected by most people: if a request times out, the client closes its connection. The next

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Scheduled jobs
 # go-quartz 0.15.2: with blocking execution, two of four nightly jobs never run.
 #
 # Expected by most people: WithBlockingExecution runs the jobs one after the other. If four jobs

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # go-redis 9.24.0 with client-side caching: a lock seems taken long after its holder has died.
 #
 # Expected by most people: Redis tells the client of each change, so a cached value is a few

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # go-redis 9.24.0: after one lost answer, a lock is taken and each instance believes another has it.
 #
 # Expected by most people: SetNX returns true to the one instance that takes the lock, and false to

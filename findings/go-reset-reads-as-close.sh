@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # Go 1.26 on Linux: a read reports a reset connection as closed, if a write has met the reset first.
 #
 # Expected by most people: a read returns ECONNRESET after a reset, and io.EOF after the other side

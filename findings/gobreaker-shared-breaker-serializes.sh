@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # gobreaker 2.4.0: instances that share a circuit breaker send one request at a time, all together.
 #
 # Expected by most people: a DistributedCircuitBreaker shares only its state, so that all instances

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # gocron 2.23.2: a scheduler with an elector never asks its locker.
 #
 # Expected by most people: WithDistributedElector and WithDistributedLocker add up. The elector

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # goqite 0.4.0 on PostgreSQL: workers that ask at the same time get the same message, and use it up.
 #
 # Expected by most people: each worker gets a message of its own. The documentation guarantees that

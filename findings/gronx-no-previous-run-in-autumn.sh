@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Scheduled jobs
 # gronx 1.20.4: on the morning after summer time has ended, a daily job has no previous run.
 #
 # Expected by most people: PrevTickBefore returns the latest time of a schedule. For a job of every

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Proxies and load balancers
 # HAProxy 2.6 before PostgreSQL 15: a leader loses its advisory lock while it works without a query.
 #
 # Expected by most people: a session keeps its advisory lock until it disconnects. TCP keep-alive

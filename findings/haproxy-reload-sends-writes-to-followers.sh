@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Proxies and load balancers
 # HAProxy 2.6: for seconds after each reload, requests for the leader also go to the followers.
 #
 # Expected by most people: with a health check that only the leader passes, HAProxy sends requests

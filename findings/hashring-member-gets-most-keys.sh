@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Membership and sharding
 # serialx/hashring of 2020-07-27: one of five equal members gets most of the work.
 #
 # Expected by most people: consistent hashing gives each member about the same number of keys. If a

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # kong 1.17.0: a program that parses its flags with kong contains all exported methods of every
 # library.
 #

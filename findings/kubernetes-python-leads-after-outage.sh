@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # kubernetes 22.6.0 for Python: a leader that fails to reach the API server once leads on beside
 # its successor.
 #

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Kubernetes tooling
 # kustomize 5.8.2: a patch of one field turns a number in another field into a string, if a
 # replacement has created that.
 #

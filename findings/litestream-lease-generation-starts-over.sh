@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # litestream 0.5.18: the generation of a lease restarts at 1 after each release.
 #
 # Expected by most people: each new holder of the lease gets a higher generation. So the generation

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: SQL databases
 # MariaDB 10.11: two workers share a long queue, and of a short one the second gets nothing.
 #
 # Expected by most people: SELECT ... ORDER BY priority LIMIT 1 FOR UPDATE SKIP LOCKED locks one

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Membership and sharding
 # memberlist 0.7.0: a cluster that is partitioned for 30 s stays split after the network recovers.
 #
 # Expected by most people: gossip repairs the membership after a partition. The option

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # golang-migrate 4.20.1: an instance that gave up waiting for the lock blocks all migrations later.
 #
 # Expected by most people: Up waits for the lock of another instance for 15 s at most (LockTimeout),

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # nats-server 2.15.3: a pinned client is replaced after two minutes, while it still processes
 # messages.
 #

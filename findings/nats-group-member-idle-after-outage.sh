@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # orbit.go/pcgroups 0.2.3 for NATS: a member that was cut off for 10 s gets no more messages.
 #
 # Expected by most people: a member of an elastic consumer group continues after it has reconnected.

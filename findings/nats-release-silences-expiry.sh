@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # nats-server 2.15.3: after one Delete of a lock, no watcher hears of it if the lock expires later.
 #
 # Expected by most people: a key-value bucket with LimitMarkerTTL tells watchers when a key expires.

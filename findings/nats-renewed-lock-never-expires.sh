@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # nats.go 1.56.0: a lock in a key-value bucket that was renewed once never expires.
 #
 # Expected by most people: Create with KeyTTL takes a lock that expires if its holder dies. The

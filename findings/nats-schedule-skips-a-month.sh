@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Scheduled jobs
 # nats-server 2.15.3: a monthly schedule skips a month if the clocks change at midnight before it.
 #
 # Expected by most people: a schedule with a time zone loses a run only if its time of day does not

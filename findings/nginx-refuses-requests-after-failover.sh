@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Proxies and load balancers
 # nginx 1.22: for ten seconds after a failover, nginx sends no request to the new leader.
 #
 # Expected by most people: followers answer 503, and "proxy_next_upstream error timeout http_503"

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # Patroni 3.0.2 with Consul: an old primary renews the leader key successfully, although another
 # machine has taken it.
 #

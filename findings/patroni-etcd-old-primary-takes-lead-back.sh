@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # Patroni 3.0.2 with etcd: an old primary takes the leader key away from the new one.
 #
 # Expected by most people: if a primary hangs for longer than the ttl, a standby takes the leader

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Leader election
 # Patroni 3.0.2: the health check for the primary passes while PostgreSQL is still a read-only
 # standby.
 #

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: SQL databases
 # PostgreSQL 15: the holder of an advisory lock can miss what the holder before it has committed.
 #
 # Expected by most people: sessions that take the same advisory lock first, and then read and write,

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: SQL databases
 # PostgreSQL 15: a killed leader that waited to write still writes, beside its successor.
 #
 # Expected by most people: if a process is killed, its connections close, and PostgreSQL rolls back

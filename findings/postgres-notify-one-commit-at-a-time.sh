@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: SQL databases
 # PostgreSQL 15: transactions with NOTIFY commit one at a time, in all databases of a server.
 #
 # Expected by most people: clients that commit at the same time share one write to the disk, with

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: SQL databases
 # PostgreSQL 15: workers find an empty queue while a transaction adds rows to the jobs' history.
 #
 # Expected by most people: SELECT ... FOR UPDATE SKIP LOCKED skips only the jobs that other workers

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: SQL databases
 # PostgreSQL 15: a worker that takes one job from a queue takes all, if ANALYZE last saw one row.
 #
 # Expected by most people: UPDATE ... WHERE id IN (SELECT id ... LIMIT 1 FOR UPDATE SKIP LOCKED)

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Monitoring
 # Prometheus 2.42: a unit test shows that an alert fires, and on the server it never does.
 #
 # Expected by most people: promtool test rules evaluates the rules of a file as the server does. So

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Proxies and load balancers
 # HAProxy 2.6 and Apache 2.4: a client that left the queue for a lock still gets the lock.
 #
 # Expected by most people: a server with a queue for a lock drops a request when its connection

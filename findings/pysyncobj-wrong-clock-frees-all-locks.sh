@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # PySyncObj 0.3.11 for Python: one member with a wrong clock frees the locks of all others.
 #
 # Expected by most people: the locks are replicated with Raft, so all members agree on the holders.

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.8.0: AddVoter succeeds although the new voter cannot be reached.
 #
 # Expected by most people: AddVoter on a cluster of one returns nil once both servers have the new

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.7.3 with raft-boltdb 2.3.1: a follower that installs a snapshot keeps its old log
 # below a hole.
 #

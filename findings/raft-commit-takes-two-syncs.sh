@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.7.3: a commit takes the time of two disk writes, one after the other.
 #
 # Expected by most people: the leader writes an entry to its own disk while its followers write it

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.7.3: an idle leader sends each follower twice as many repeated commit indexes as
 # heartbeats.
 #

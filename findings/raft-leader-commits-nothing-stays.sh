@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.7.3: a leader whose entries do not reach the others stays the leader.
 #
 # Expected by most people: a leader that cannot commit steps down after LeaderLeaseTimeout, and the

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.8.0: with longer timeouts, a healthy cluster has no leader while it is idle.
 #
 # Expected by most people: longer timeouts make a cluster slower to replace a dead leader, and more

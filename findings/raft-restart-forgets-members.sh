@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.8.0: with RestoreCommittedLogs, a restarted server forgets the cluster's members.
 #
 # Expected by most people: the new option RestoreCommittedLogs only makes a server apply the entries

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # hashicorp/raft 1.8.0: of two snapshots of one entry begun in one millisecond, the
 # FileSnapshotStore keeps only one.
 #

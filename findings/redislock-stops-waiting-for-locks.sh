@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # redislock 0.9.4: after its first ten retries, a process never waits for a lock again.
 #
 # Expected by most people: with the RetryStrategy LimitRetry(LinearBackoff(time), 10), each call of

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # redsync 4.18.1 with go-redis 9.24.0: a lock on three Redis servers is lost if one of them hangs.
 #
 # Expected by most people: a lock on three servers needs only two of them, so it survives every

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # River 0.51.2: a job whose process dies is discarded if the leader has no worker for it.
 #
 # Expected by most people: if a process dies during a job, River rescues the job after an hour, and

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Scheduled jobs
 # RQ 1.13 for Python: after a rolling restart, scheduled jobs wait for 13 minutes.
 #
 # Expected by most people: if the worker that enqueues the scheduled jobs stops, another one

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # rueidis 1.0.80: WAIT counts replicas that have not received the preceding write.
 #
 # Expected by most people: after SET has taken a lock, WAIT returns the number of replicas that

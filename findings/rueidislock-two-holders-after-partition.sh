@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # rueidislock 1.0.80: a holder that is cut off from Redis keeps on for 2.5 s beside the next one.
 #
 # Expected by most people: WithContext returns a context that ends with the lock. The documentation

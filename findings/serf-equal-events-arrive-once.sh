@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Membership and sharding
 # serf 0.11.0: two members that send the same user event at the same time send only one.
 #
 # Expected by most people: with coalesce off, every user event reaches every member. The

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: SQL databases
 # SQLite 3.40: one worker gets almost all jobs, and the others the error "database is locked".
 #
 # Expected by most people: workers with short transactions wait for each other, and get about the

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # tooz 3.1.0 with etcd: a thread that asks for a taken lock ends all renewals of its process.
 #
 # Expected by most people: threads share a lock object, like a threading.Lock. If one thread has the

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Membership and sharding
 # tooz 3.1.0 with Redis: a worker that hangs for half a minute gets no work until it restarts.
 #
 # Expected by most people: the members of a partitioned group share the work. If one of them does

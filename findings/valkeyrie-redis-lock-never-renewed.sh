@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # valkeyrie 1.0.0 with kvtools/redis 1.2.1: every lock is lost after a third of its TTL.
 #
 # Expected by most people: the store renews a lock until Unlock. The channel of Lock closes only if

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Raft and write-ahead logs
 # tidwall/wal 1.2.0: after a full disk, the log returns an entry that it refused, or cannot be read.
 #
 # Expected by most people: if Write returns an error, the log is as it was. Once the disk has room

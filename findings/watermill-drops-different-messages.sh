@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # watermill 1.5.2: the Deduplicator drops most messages that differ only in a number.
 #
 # Expected by most people: the Deduplicator lets one of several equal messages through within a

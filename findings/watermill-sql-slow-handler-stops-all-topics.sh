@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Job queues and messaging
 # watermill-sql 4.1.2 on PostgreSQL: a slow handler of one topic delays the messages of all topics.
 #
 # Expected by most people: each topic has its own table, and each subscriber has its own offset. So

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Go runtime and libraries
 # rs/xid 1.6.0: containers on one host create the same ids.
 #
 # Expected by most people: xid.New returns an id that no other process creates. The README

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # go-zookeeper/zk 1.0.4: a process that lost its lock in an outage can never take that lock again.
 #
 # Expected by most people: if ZooKeeper cannot be reached for a while, the session expires, and

@@ -1,4 +1,5 @@
 #!/usr/bin/env bash
+# Topic: Locks and leases
 # kazoo 2.8.0 and go-zookeeper/zk 1.0.4: Python takes a ZooKeeper lock that Go holds, and not the
 # other way round.
 #

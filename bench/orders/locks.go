@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/redis/go-redis/v9"
@@ -12,7 +11,8 @@ import (
 )
 
 // withRowLock processes an order under a row lock. It holds a transaction, and therefore a connection, for the whole
-// call to the external service.
+// call to the external service. The lock and the update are in one transaction, so it needs one commit and no fencing
+// token.
 func (s *servers) withRowLock(ctx context.Context, id int, callService func()) error {
 	return pgx.BeginFunc(ctx, s.db, func(tx pgx.Tx) error {
 		err := tx.QueryRow(ctx, "SELECT id FROM orders WHERE id = $1 FOR UPDATE SKIP LOCKED", id).Scan(new(int))
@@ -27,6 +27,7 @@ func (s *servers) withRowLock(ctx context.Context, id int, callService func()) e
 	})
 }
 
+// withSidelock processes an order under a sidelock lock.
 func (s *servers) withSidelock(ctx context.Context, id int, callService func()) error {
 	lock, err := s.sidecars[id%len(s.sidecars)].TryLock(ctx, "order-"+strconv.Itoa(id), client.LockOptions{})
 	if errors.Is(err, client.ErrHeld) {
@@ -35,36 +36,60 @@ func (s *servers) withSidelock(ctx context.Context, id int, callService func()) 
 		return err
 	}
 	defer lock.Release(context.WithoutCancel(ctx))
-	if err := s.change(lock.Context(), "SET token = $2 WHERE id = $1 AND token <= $2", id, lock.Token()); err != nil {
+	return s.processFenced(lock.Context(), id, lock.Token(), callService)
+}
+
+var (
+	// redisAcquireScript acquires a lock and returns an increasing fencing token, or 0 if the lock is held.
+	redisAcquireScript = redis.NewScript(
+		`if redis.call("set", KEYS[1], ARGV[1], "nx", "px", 15000) then return redis.call("incr", KEYS[2]) end return 0`)
+
+	// redisReleaseScript deletes a lock only if it still has the holder's value.
+	redisReleaseScript = redis.NewScript(
+		`if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) end`)
+)
+
+// withRedis processes an order under a single-instance Redis lock. The usual Redis lock has no fencing token, so this
+// one adds a counter in order to do the same database work as withSidelock.
+func (s *servers) withRedis(ctx context.Context, id int, callService func()) error {
+	key, holderID := "order-"+strconv.Itoa(id), strconv.FormatUint(s.number.Add(1), 10)
+	token, err := redisAcquireScript.Run(ctx, s.redis, []string{key, "token"}, holderID).Uint64()
+	if err != nil {
+		return err
+	}
+	if token == 0 {
+		return errOrderLocked
+	}
+	defer redisReleaseScript.Run(context.WithoutCancel(ctx), s.redis, []string{key}, holderID)
+	return s.processFenced(ctx, id, token, callService)
+}
+
+// withoutLock does the same database work without any lock. It is the upper bound for withSidelock and withRedis.
+func (s *servers) withoutLock(ctx context.Context, id int, callService func()) error {
+	return s.processFenced(ctx, id, 0, callService)
+}
+
+// processFenced processes an order in two commits. The first stores the fencing token, and the second stores the
+// result unless a later holder has replaced the token.
+func (s *servers) processFenced(ctx context.Context, id int, token uint64, callService func()) error {
+	if err := s.updateOrder(ctx, "SET token = $2 WHERE id = $1 AND token <= $2", id, token); err != nil {
 		return err
 	}
 	callService()
-	return s.change(lock.Context(), "SET steps = steps + 1 WHERE id = $1 AND token = $2", id, lock.Token())
+	return s.updateOrder(ctx, "SET steps = steps + 1 WHERE id = $1 AND token = $2", id, token)
 }
 
-// change updates an order. It fails if a later holder of the lock has already written its fencing token.
-func (s *servers) change(ctx context.Context, update string, id int, token uint64) error {
+// updateOrder updates an order. It fails if a later holder of the lock has already written its fencing token.
+func (s *servers) updateOrder(ctx context.Context, update string, id int, token uint64) error {
 	tag, err := s.db.Exec(ctx, "UPDATE orders "+update, id, int64(token))
 	if err == nil && tag.RowsAffected() == 0 {
-		err = errors.New("a later holder has this order")
+		err = errors.New("stale fencing token")
 	}
 	return err
 }
 
-// redisReleaseScript deletes a lock only if it still has the holder's value.
-var redisReleaseScript = redis.NewScript(`if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) end`)
-
-// withRedis processes an order under the usual single-instance Redis lock. That lock has no fencing token, so a stale
-// holder's write is not rejected.
-func (s *servers) withRedis(ctx context.Context, id int, callService func()) error {
-	key, holderID := "order-"+strconv.Itoa(id), strconv.FormatUint(s.number.Add(1), 10)
-	if acquired, err := s.redis.SetNX(ctx, key, holderID, 15*time.Second).Result(); err != nil {
-		return err
-	} else if !acquired {
-		return errOrderLocked
-	}
-	defer redisReleaseScript.Run(context.WithoutCancel(ctx), s.redis, []string{key}, holderID)
-	callService()
-	_, err := s.db.Exec(ctx, "UPDATE orders SET steps = steps + 1 WHERE id = $1", id)
+// resetTokens clears the stored fencing tokens between runs, because each kind of lock has its own counter.
+func (s *servers) resetTokens(ctx context.Context) error {
+	_, err := s.db.Exec(ctx, "UPDATE orders SET token = 0")
 	return err
 }

@@ -1,10 +1,12 @@
-// Command orders measures how many orders per second an application can process with one lock per order. It compares
-// sidelock, PostgreSQL row locks and Redis locks. It requires PostgreSQL and Redis, and must run as root.
+// Command orders measures how many orders per second an application can process with one lock per order, and prints a
+// Markdown table. It compares sidelock with a Redis lock and with no lock, all doing the same work in the database,
+// and with a PostgreSQL row lock. It requires PostgreSQL and Redis, and must run as root.
 //
 //	cd bench/orders && go run .
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -12,8 +14,8 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -23,15 +25,15 @@ const (
 )
 
 // errOrderLocked means that another worker is processing the order.
-var errOrderLocked = errors.New("the order is taken")
+var errOrderLocked = errors.New("order is locked")
 
 // processFunc processes one order. It calls an external service, such as a payment provider, and writes the result.
-type processFunc func(ctx context.Context, id int, ask func()) error
+type processFunc func(ctx context.Context, id int, callService func()) error
 
 func main() {
-	workers := flag.Int("workers", 256, "orders in work at the same time")
-	length := flag.Duration("for", 5*time.Second, "length of each run")
-	rounds := flag.Int("rounds", 3, "runs of each kind, in turn")
+	workers := flag.Int("workers", 256, "number of concurrent workers")
+	length := flag.Duration("for", 5*time.Second, "duration of each run")
+	rounds := flag.Int("rounds", 3, "number of runs for each row; the one with the median throughput is reported")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -48,50 +50,79 @@ func run(ctx context.Context, workers int, length time.Duration, rounds int) err
 		return err
 	}
 	defer s.stop()
-	kinds := []struct {
+	locks := []struct {
 		name    string
+		commits int
 		process processFunc
-	}{{"PostgreSQL alone", s.withRowLock}, {"sidelock", s.withSidelock}, {"Redis", s.withRedis}}
-	fmt.Println("| another service takes | " + kinds[0].name + " | " + kinds[1].name + " | " + kinds[2].name + " |\n|---|---|---|---|")
+	}{
+		{"None (upper bound)", 2, s.withoutLock},
+		{"Redis, one instance", 2, s.withRedis},
+		{"sidelock, three nodes", 2, s.withSidelock},
+		{"PostgreSQL row lock", 1, s.withRowLock},
+	}
+	fmt.Println("| Service latency | Lock | Database commits | Orders/s | p50 | p99 |\n|---|---|--:|--:|--:|--:|")
 	for _, serviceLatency := range []time.Duration{0, 20 * time.Millisecond, 200 * time.Millisecond} {
-		var best [3]float64
+		// Alternate between the locks, so that a change in the machine's speed affects all of them alike.
+		results := make([][]result, len(locks))
 		for range rounds {
-			for i, k := range kinds {
-				perSecond, err := measure(ctx, k.process, workers, length, serviceLatency)
-				if err != nil {
-					return fmt.Errorf("%s: %w", k.name, err)
+			for i, l := range locks {
+				if err := s.resetTokens(ctx); err != nil {
+					return err
 				}
-				best[i] = max(best[i], perSecond)
+				r, err := measure(ctx, l.process, workers, length, serviceLatency)
+				if err != nil {
+					return fmt.Errorf("%s: %w", l.name, err)
+				}
+				results[i] = append(results[i], r)
 			}
 		}
-		fmt.Printf("| %v | %.0f /s | %.0f /s | %.0f /s |\n", serviceLatency, best[0], best[1], best[2])
+		for i, l := range locks {
+			slices.SortFunc(results[i], func(a, b result) int { return cmp.Compare(a.perSecond, b.perSecond) })
+			r := results[i][rounds/2]
+			fmt.Printf("| %d ms | %s | %d | %.0f | %d ms | %d ms |\n", serviceLatency.Milliseconds(), l.name, l.commits,
+				r.perSecond, r.p50.Milliseconds(), r.p99.Milliseconds())
+		}
 	}
 	return nil
 }
 
-// measure returns the number of orders processed per second.
-func measure(ctx context.Context, do processFunc, workers int, length, serviceLatency time.Duration) (float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, length)
-	defer cancel()
-	var done atomic.Int64
-	var failed error
-	var once sync.Once
+// result is the outcome of one run. The percentiles are those of the time to process one order.
+type result struct {
+	perSecond float64
+	p50, p99  time.Duration
+}
+
+// measure processes random orders for length. Orders that are in progress at the deadline are completed and counted,
+// so that no write or lock is left over for the next run.
+func measure(ctx context.Context, process processFunc, workers int, length, serviceLatency time.Duration) (result, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	samples := make([][]time.Duration, workers)
 	var wg sync.WaitGroup
 	start := time.Now()
-	for range workers {
+	for i := range workers {
 		wg.Go(func() {
-			for ctx.Err() == nil {
-				err := do(ctx, rand.IntN(orders), func() { time.Sleep(serviceLatency) })
-				switch {
-				case err == nil:
-					done.Add(1)
-				case !errors.Is(err, errOrderLocked) && ctx.Err() == nil:
-					once.Do(func() { failed = err })
-					cancel()
+			for ctx.Err() == nil && time.Since(start) < length {
+				orderStart := time.Now()
+				err := process(ctx, rand.IntN(orders), func() { time.Sleep(serviceLatency) })
+				if err == nil {
+					samples[i] = append(samples[i], time.Since(orderStart))
+				} else if !errors.Is(err, errOrderLocked) {
+					cancel(err)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	return float64(done.Load()) / time.Since(start).Seconds(), failed
+	elapsed := time.Since(start)
+	if err := context.Cause(ctx); err != nil {
+		return result{}, err
+	}
+	latencies := slices.Concat(samples...)
+	n := len(latencies)
+	if n == 0 {
+		return result{}, errors.New("no order was processed")
+	}
+	slices.Sort(latencies)
+	return result{perSecond: float64(n) / elapsed.Seconds(), p50: latencies[n/2], p99: latencies[n*99/100]}, nil
 }

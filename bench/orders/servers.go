@@ -71,7 +71,7 @@ func (s *servers) startPostgres(ctx context.Context) error {
 	programs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	owner, err := user.Lookup("postgres")
 	if err != nil || len(programs) == 0 {
-		return errors.New("install PostgreSQL: apt-get install postgresql")
+		return errors.New("cannot find PostgreSQL; install it with apt-get install postgresql")
 	}
 	uid, _ := strconv.Atoi(owner.Uid)
 	gid, _ := strconv.Atoi(owner.Gid)
@@ -111,7 +111,7 @@ func (s *servers) startRedis(ctx context.Context) error {
 	l.Close()
 	if err := s.start(exec.Command("redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", s.dir, "--save", "",
 		"--appendonly", "yes")); err != nil {
-		return fmt.Errorf("install Redis: apt-get install redis-server: %w", err)
+		return fmt.Errorf("start Redis (install it with apt-get install redis-server): %w", err)
 	}
 	s.redis = redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + port, PoolSize: 256})
 	return retryUntilSuccess(ctx, func(ctx context.Context) error { return s.redis.Ping(ctx).Err() })

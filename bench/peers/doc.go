@@ -1,14 +1,20 @@
 // Command peers benchmarks sidelock against etcd on this machine. Each system runs as three real processes with
 // default settings and real disks, and the load is spread over all three.
 //
-//	cd bench/peers && go run . -results                    # all workloads; writes bench/RESULTS.md
-//	cd bench/peers && go run . -growth                     # sidelock only; draws bench/growth.svg
-//	cd bench/peers && go run . -work acquire -clients 64   # one measurement of etcd
+// The following flags each regenerate a part of bench/RESULTS.md, and can be combined:
+//
+//	cd bench/peers && go run . -failover     # failover time after a process kill and after a host failure
+//	cd bench/peers && go run . -results      # throughput, latency, memory and idle CPU time
+//	cd bench/peers && go run . -short-locks  # the Go client, pipelining and plain HTTP
+//	cd bench/peers && go run . -orders       # runs bench/orders; requires root, PostgreSQL and Redis
+//	cd bench/peers && go run . -growth       # sidelock only; draws bench/growth.svg
+//
+// The date and commit of each run are recorded in docs/internals/performance.md.
 //
 // It builds the version of etcd that go.mod requires. The command is a separate module so that sidelock does not
 // depend on etcd.
 //
-// The -work flag selects a workload:
+// Without these flags, the command measures etcd alone. The -work flag then selects a workload:
 //   - acquire: put if absent with an existing lease, then delete
 //   - fresh: grant a new lease, put if absent, then revoke
 //   - renew: unary keepalives for 10,000 leases
@@ -16,5 +22,6 @@
 //   - handover: all clients contend for one etcd mutex
 //   - idle: no load
 //   - hold: hold 100,000 locks and measure their memory
-//   - failover: kill the leader
+//   - kill: failover time after the leader is killed
+//   - freeze: failover time after the leader is suspended, which simulates a host failure
 package main

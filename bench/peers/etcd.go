@@ -23,22 +23,18 @@ const (
 
 // cluster is a running etcd cluster with default settings.
 type cluster struct {
+	binary  string
 	dir     string
 	members []*exec.Cmd
 }
 
-// startEtcd builds etcd and starts three members on loopback.
-func startEtcd() (*cluster, error) {
+// startEtcd starts three members on loopback.
+func startEtcd(binary string) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "etcd-bench-")
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{dir: dir, members: make([]*exec.Cmd, nodes)}
-	build := exec.Command("go", "build", "-o", c.binary(), "go.etcd.io/etcd/server/v3")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as in etcd's release builds
-	if out, err := build.CombinedOutput(); err != nil {
-		return nil, errors.Join(fmt.Errorf("build etcd: %w: %s", err, out), os.RemoveAll(dir))
-	}
+	c := &cluster{binary: binary, dir: dir, members: make([]*exec.Cmd, nodes)}
 	for i := range nodes {
 		if err := c.run(i); err != nil {
 			c.stop()
@@ -48,8 +44,6 @@ func startEtcd() (*cluster, error) {
 	return c, nil
 }
 
-func (c *cluster) binary() string { return filepath.Join(c.dir, "etcd") }
-
 // run starts or restarts member i.
 func (c *cluster) run(i int) error {
 	var members []string
@@ -57,7 +51,7 @@ func (c *cluster) run(i int) error {
 		members = append(members, fmt.Sprintf("e%d=http://127.0.0.1:%d", m, basePort+10*m+1))
 	}
 	api, peer := fmt.Sprintf("http://127.0.0.1:%d", basePort+10*i), fmt.Sprintf("http://127.0.0.1:%d", basePort+10*i+1)
-	cmd := exec.Command(c.binary(), "--name", fmt.Sprintf("e%d", i), "--data-dir", filepath.Join(c.dir, strconv.Itoa(i)),
+	cmd := exec.Command(c.binary, "--name", fmt.Sprintf("e%d", i), "--data-dir", filepath.Join(c.dir, strconv.Itoa(i)),
 		"--listen-client-urls", api, "--advertise-client-urls", api, "--listen-peer-urls", peer,
 		"--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(members, ","), "--log-level", "panic")
 	if err := cmd.Start(); err != nil {

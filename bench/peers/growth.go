@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"image/color"
 	"os"
-	"os/exec"
 	"strconv"
 
 	"gonum.org/v1/plot"
@@ -38,14 +37,8 @@ const (
 )
 
 // writeGrowth measures how sidelock's costs scale and plots them in bench/growth.svg.
-func writeGrowth(ctx context.Context) error {
-	bench, err := buildBench()
-	if err != nil {
-		return err
-	}
-	defer os.Remove(bench)
-	cmd := exec.CommandContext(ctx, bench, "-growth", "-json")
-	cmd.Dir, cmd.Stderr = "../..", os.Stderr
+func (s *suite) writeGrowth(ctx context.Context) error {
+	cmd := s.benchCommand(ctx, "-growth")
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/signal"
 	"slices"
@@ -17,42 +18,56 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	name := flag.String("work", "acquire", "acquire, fresh, renew, read, handover, idle, hold or failover")
-	clients := flag.Int("clients", 64, "number of clients")
-	length := flag.Duration("for", 5*time.Second, "length of the run")
-	results := flag.Bool("results", false, "measure sidelock and etcd in turn, and write bench/RESULTS.md")
-	shortLocks := flag.Bool("short-locks", false, "measure many short locks, also with the build before pipelines")
-	growth := flag.Bool("growth", false, "measure how the costs of sidelock grow, and draw bench/growth.svg")
-	flag.Parse()
-	var err error
-	switch {
-	case *results:
-		err = writeResults(ctx, *length)
-	case *shortLocks:
-		err = writeShortLocks(ctx, *length)
-	case *growth:
-		err = writeGrowth(ctx)
-	default:
-		err = printEtcdMeasurement(ctx, *name, *clients, *length)
+	work := flag.String("work", "acquire", "etcd workload: acquire, fresh, renew, read, handover, idle, hold, kill or freeze")
+	clients := flag.Int("clients", 64, "number of clients for -work")
+	s := &suite{}
+	flag.DurationVar(&s.length, "for", 5*time.Second, "duration of each run")
+	flag.IntVar(&s.rounds, "rounds", 3, "number of runs for each row of -short-locks and -orders")
+	enabled := make([]*bool, len(reports))
+	for i, r := range reports {
+		enabled[i] = flag.Bool(r.flag, false, r.usage)
 	}
-	if err != nil {
+	flag.Parse()
+	var selected []report
+	for i, r := range reports {
+		if *enabled[i] {
+			selected = append(selected, r)
+		}
+	}
+	if err := s.run(ctx, selected, *work, *clients); err != nil {
 		fmt.Fprintln(os.Stderr, "peers:", err)
 		os.Exit(1)
 	}
 }
 
-// printEtcdMeasurement runs one workload against etcd and prints the result.
-func printEtcdMeasurement(ctx context.Context, name string, clients int, length time.Duration) error {
-	c, err := startEtcd()
-	if err != nil {
+// run writes the selected reports. If there are none, it runs one workload against etcd and prints the result.
+func (s *suite) run(ctx context.Context, selected []report, work string, clients int) (err error) {
+	if s.dir, err = os.MkdirTemp("", "sidelock-peers-"); err != nil {
 		return err
 	}
-	defer c.stop()
-	r, err := c.measure(ctx, name, clients, length)
-	if err == nil {
-		fmt.Printf("etcd %s, %d clients: %+v\n", name, clients, r)
+	defer os.RemoveAll(s.dir)
+	if err := s.build(ctx); err != nil {
+		return err
 	}
-	return err
+	if len(selected) == 0 {
+		m, err := s.measureEtcd(ctx, work, clients)
+		if err == nil {
+			fmt.Printf("etcd %s, %d clients: %+v\n", work, clients, m)
+		}
+		return err
+	}
+	// Continue after a failure, because the reports are independent and take minutes each.
+	var errs []error
+	for _, r := range selected {
+		err := r.write(s, ctx)
+		if err == nil {
+			err = recordRun(r.flag)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("-%s: %w", r.flag, err))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // measurement is the result of running one workload. Each workload sets only some of the fields.
@@ -64,12 +79,17 @@ type measurement struct {
 	Memory    float64 `json:"memory_bytes"` // resident, per node (hold: per lock)
 	Median    float64 `json:"median_ms"`    // failover
 	Worst     float64 `json:"worst_ms"`     // failover
+
+	// Only sidelock's benchmark reports these.
+	Count      int    `json:"count"`
+	Errors     int    `json:"errors"`
+	FirstError string `json:"first_error"`
 }
 
 const (
 	warmup         = 2 * time.Second
 	heldLocks      = 100_000
-	failoverTrials = 20
+	failoverTrials = 12
 )
 
 func (c *cluster) measure(ctx context.Context, name string, n int, length time.Duration) (measurement, error) {
@@ -92,10 +112,10 @@ func (c *cluster) measure(ctx context.Context, name string, n int, length time.D
 		err := holdLocks(ctx, clients, heldLocks)
 		_, after := c.usage()
 		return measurement{Memory: float64(after-before) / nodes / heldLocks}, err
-	case name == "failover":
-		return c.failOvers(ctx)
+	case name == "kill", name == "freeze":
+		return c.measureFailover(ctx, name == "freeze")
 	}
-	return measurement{}, fmt.Errorf("unknown work %q", name)
+	return measurement{}, fmt.Errorf("unknown workload %q", name)
 }
 
 // idleWarmup is how long a cluster runs before its idle cost is measured. It matches the benchmark in the parent
@@ -110,10 +130,17 @@ func (c *cluster) idle(ctx context.Context, length time.Duration) measurement {
 	return measurement{CPU: float64((after - before).Microseconds()) / length.Seconds(), Memory: float64(memory) / nodes}
 }
 
-func (c *cluster) failOvers(ctx context.Context) (measurement, error) {
+// The pause before each fault matches the benchmark in the parent directory.
+const (
+	faultInterval = 300 * time.Millisecond
+	faultJitter   = 500 * time.Millisecond
+)
+
+func (c *cluster) measureFailover(ctx context.Context, freeze bool) (measurement, error) {
 	var gaps []time.Duration
 	for i := range failoverTrials {
-		gap, err := c.failOver(ctx, i)
+		sleepContext(ctx, faultInterval+rand.N(faultJitter))
+		gap, err := c.failLeader(ctx, i, freeze)
 		if err != nil {
 			return measurement{}, err
 		}
@@ -156,7 +183,7 @@ func (c *cluster) load(ctx context.Context, w workload, clients []*client, lengt
 	wg.Wait()
 	latencies := slices.Concat(samples...)
 	if len(latencies) == 0 {
-		return measurement{}, errors.New("nothing succeeded")
+		return measurement{}, errors.New("no request succeeded")
 	}
 	slices.Sort(latencies)
 	n := len(latencies)

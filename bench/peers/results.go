@@ -1,178 +1,151 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"strconv"
-	"strings"
-	"time"
 )
 
-// resultRow describes one row of the comparison table in RESULTS.md.
-type resultRow struct {
-	title   string
-	work    string
-	clients int
-	unit    string
-	figure  func(measurement) float64
-	more    bool    // higher is better
-	target  float64 // ratio sidelock/etcd; see the issue tracker's page on speed
+// report is a part of RESULTS.md that one command-line flag regenerates.
+type report struct {
+	flag, usage string
+	write       func(*suite, context.Context) error
 }
 
-var resultRows = []resultRow{
-	{"Raft leader killed: median time until the next acquire", "failover", 0, "ms",
-		func(f measurement) float64 { return f.Median }, false, 0.05},
-	{"the same, at worst", "failover", 0, "ms", func(f measurement) float64 { return f.Worst }, false, 0.2},
-	{"acquire, 1 client, p50", "acquire", 1, "ms", func(f measurement) float64 { return f.P50 }, false, 0.6},
-	{"acquire and release, 64 clients", "acquire", 64, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2.5},
-	{"acquire and release, 256 clients", "acquire", 256, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2},
-	{"processor time of the nodes for one of them, 64 clients", "acquire", 64, "µs",
-		func(f measurement) float64 { return f.CPU }, false, 0.3},
-	{"renewals, 64 clients, 10,000 leases", "renew", 64, "/s", func(f measurement) float64 { return f.PerSecond }, true, 1.5},
-	{"hand-overs of one lock, 50 clients", "handover", 50, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2},
-	{"linearizable reads, 64 clients", "read", 64, "/s", func(f measurement) float64 { return f.PerSecond }, true, 2},
-	{"resident memory for one of 100,000 held locks, on each node", "hold", 64, "bytes",
-		func(f measurement) float64 { return f.Memory }, false, 0.4},
-	{"idle: processor time of a node", "idle", 0, "µs/s", func(f measurement) float64 { return f.CPU / nodes }, false, 0.3},
-	{"idle: resident memory of a node", "idle", 0, "MiB", func(f measurement) float64 { return f.Memory / (1 << 20) }, false,
-		0.65},
+var reports = []report{
+	{"failover", "regenerate the failover table of bench/RESULTS.md", (*suite).writeFailover},
+	{"results", "regenerate the throughput and resource usage tables of bench/RESULTS.md", (*suite).writeComparison},
+	{"short-locks", "regenerate the table of client types in bench/RESULTS.md", (*suite).writeShortLocks},
+	{"orders", "regenerate the orders table of bench/RESULTS.md", (*suite).writeOrders},
+	{"growth", "measure how sidelock's costs scale and draw bench/growth.svg", (*suite).writeGrowth},
 }
 
-// writeResults runs each workload against sidelock and then etcd, and updates the comparison table in RESULTS.md.
-func writeResults(ctx context.Context, length time.Duration) error {
-	bench, err := buildBench()
-	if err != nil {
-		return err
-	}
-	defer os.Remove(bench)
-	type key struct {
-		work    string
-		clients int
-	}
-	found := map[key][2]measurement{}
-	var table strings.Builder
-	for _, r := range resultRows {
-		k := key{r.work, r.clients}
-		if _, ok := found[k]; !ok {
-			ours, err := measureSidelock(ctx, bench, r, length)
-			if err != nil {
-				return fmt.Errorf("sidelock, %s: %w", r.work, err)
-			}
-			c, err := startEtcd()
+// writeFailover measures the failover time after a process kill and after a simulated host failure.
+func (s *suite) writeFailover(ctx context.Context) error {
+	t := newTable(2, "Failure of the Raft leader", "Request sent to", "p50", "Max")
+	for _, fault := range []struct{ name, title string }{{"kill", "Process killed"}, {"freeze", "Host failure"}} {
+		for _, via := range []struct{ name, title string }{{"all", "sidelock voter"}, {"proxy", "sidelock proxy"}} {
+			m, err := s.runBench(ctx, "-failover", strconv.Itoa(failoverTrials), "-fault", fault.name, "-via", via.name,
+				"-nodes", strconv.Itoa(nodes), "-clients", "0")
 			if err != nil {
 				return err
 			}
-			theirs, err := c.measure(ctx, r.work, r.clients, length)
-			c.stop()
-			if err != nil {
-				return fmt.Errorf("etcd, %s: %w", r.work, err)
-			}
-			found[k] = [2]measurement{ours, theirs}
+			t.addRow(fault.title, via.title, withUnit(m.Median, "ms"), withUnit(m.Worst, "ms"))
 		}
-		ours, theirs := r.figure(found[k][0]), r.figure(found[k][1])
-		sign := "≤"
-		if r.more {
-			sign = "≥"
+		m, err := s.measureEtcd(ctx, fault.name, 0)
+		if err != nil {
+			return err
 		}
-		line := fmt.Sprintf("| %s | %s %s | %s %s | %s | %s %v |\n", r.title, formatNumber(ours), r.unit, formatNumber(theirs), r.unit,
-			formatNumber(ours/theirs), sign, r.target)
-		fmt.Print(line)
-		table.WriteString(line)
+		t.addRow(fault.title, "etcd member", withUnit(m.Median, "ms"), withUnit(m.Worst, "ms"))
 	}
-	return replaceSection("Beside etcd", fmt.Sprintf(`sidelock and etcd %s, measured in turn (%s):
-
-    cd bench/peers && go run . -results
-
-| | sidelock | etcd | sidelock / etcd | target |
-|---|---|---|---|---|
-%s`, etcdVersion(), dateAndCommit(), table.String()))
+	return replaceBlock("failover", fmt.Sprintf("%s\nEach row is based on %d failovers.\n", t, failoverTrials))
 }
 
-// replaceSection replaces the text under a heading of RESULTS.md.
-func replaceSection(heading, text string) error {
-	const path = "../RESULTS.md"
-	page, err := os.ReadFile(path)
+// loadRows are the workloads of the throughput table.
+var loadRows = []struct {
+	title, work string
+	clients     int
+}{
+	{"Acquire and release, 1 client", "acquire", 1},
+	{"Acquire and release, 64 clients", "acquire", 64},
+	{"Acquire and release, 256 clients", "acquire", 256},
+	{"Renew 10,000 leases, 64 clients", "renew", 64},
+	{"Linearizable read, 64 clients", "read", 64},
+	{"One contended lock, 50 clients", "handover", 50},
+}
+
+// writeComparison compares the throughput, latency and resource usage of sidelock and etcd.
+func (s *suite) writeComparison(ctx context.Context) error {
+	t := newTable(2, "Workload", "System", "Operations/s", "p50", "p99", "CPU time per operation")
+	for _, r := range loadRows {
+		sidelock, etcd, err := s.measureBoth(ctx, r.work, r.clients)
+		if err != nil {
+			return err
+		}
+		t.addRow(loadCells(r.title, "sidelock", sidelock)...)
+		t.addRow(loadCells("", "etcd", etcd)...)
+	}
+	text := fmt.Sprintf("%s\nEach row is one run of %v. The version of etcd is %s.\n", t, s.length, etcdVersion())
+	if err := replaceBlock("throughput", text); err != nil {
+		return err
+	}
+	return s.writeResourceUsage(ctx)
+}
+
+func loadCells(title, detail string, m measurement) []string {
+	return []string{title, detail, strconv.FormatFloat(m.PerSecond, 'f', 0, 64), withUnit(m.P50, "ms"), withUnit(m.P99, "ms"),
+		withUnit(m.CPU, "µs")}
+}
+
+func (s *suite) writeResourceUsage(ctx context.Context) error {
+	t := newTable(1, "Per node", "sidelock", "etcd")
+	sidelock, etcd, err := s.measureBoth(ctx, "idle", 0)
 	if err != nil {
 		return err
 	}
-	before, after, found := strings.Cut(string(page), "## "+heading+"\n")
-	if !found {
-		return fmt.Errorf("%s has no heading %q", path, heading)
+	t.addRow("CPU time when idle", withUnit(sidelock.CPU/nodes/1000, "ms/s"), withUnit(etcd.CPU/nodes/1000, "ms/s"))
+	t.addRow("Resident memory when idle", withUnit(sidelock.Memory/(1<<20), "MiB"), withUnit(etcd.Memory/(1<<20), "MiB"))
+	if sidelock, etcd, err = s.measureBoth(ctx, "hold", 64); err != nil {
+		return err
 	}
-	_, next, more := strings.Cut(after, "\n## ")
-	if more {
-		next = "\n## " + next
-	}
-	return os.WriteFile(path, []byte(before+"## "+heading+"\n\n"+text+next), 0o644)
+	t.addRow("Resident memory per lock, with 100,000 locks held", withUnit(sidelock.Memory, "bytes"),
+		withUnit(etcd.Memory, "bytes"))
+	return replaceBlock("resources", t.String())
 }
 
-// buildBench builds the benchmark in the parent directory and returns the path of the binary.
-func buildBench() (string, error) {
-	bench := filepath.Join(os.TempDir(), "sidelock-bench-"+strconv.Itoa(os.Getpid()))
-	build := exec.Command("go", "build", "-o", bench, "./bench")
-	build.Dir = "../.."
-	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build bench: %w: %s", err, out)
-	}
-	return bench, nil
+// shortLockRows are the ways of acquiring short-lived locks that writeShortLocks compares.
+var shortLockRows = []struct {
+	title, work   string
+	clients, rate int // a rate of 0 means closed loop
+}{
+	{"Go client", "lock", 64, 0},
+	{"Pipeline", "pipeline", 64, 0},
+	{"Pipeline", "pipeline", 256, 0},
+	{"Plain HTTP", "acquire", 64, 0},
+	{"Plain HTTP, paced at 50/s", "acquire", 1, 50},
 }
 
-// measureSidelock runs the workload of r with the benchmark binary bench.
-func measureSidelock(ctx context.Context, bench string, r resultRow, length time.Duration) (measurement, error) {
-	switch r.work {
-	case "failover":
-		return runBench(ctx, bench, "-failover", strconv.Itoa(failoverTrials), "-nodes", strconv.Itoa(nodes), "-clients", "0")
-	case "hold":
-		return runBench(ctx, bench, "-work", r.work, "-clients", strconv.Itoa(r.clients), "-leases", strconv.Itoa(heldLocks))
+// writeShortLocks compares the Go client, pipelining and plain HTTP. It alternates between them, so that a change in
+// the machine's speed affects all of them alike.
+func (s *suite) writeShortLocks(ctx context.Context) error {
+	results := make([][]measurement, len(shortLockRows))
+	for range s.rounds {
+		for i, r := range shortLockRows {
+			m, err := s.measureSidelock(ctx, r.work, r.clients, "-rate", strconv.Itoa(r.rate))
+			if err != nil {
+				return err
+			}
+			results[i] = append(results[i], m)
+		}
 	}
-	return runBench(ctx, bench, "-work", r.work, "-clients", strconv.Itoa(r.clients), "-for", length.String(), "-warmup",
-		warmup.String())
+	t := newTable(1, "Client", "Concurrency", "Operations/s", "p50", "p99", "CPU time per operation")
+	for i, r := range shortLockRows {
+		slices.SortFunc(results[i], func(a, b measurement) int { return cmp.Compare(a.PerSecond, b.PerSecond) })
+		t.addRow(loadCells(r.title, strconv.Itoa(r.clients), results[i][s.rounds/2])...)
+	}
+	return replaceBlock("short-locks", t.String()+s.roundsNote())
 }
 
-func runBench(ctx context.Context, bench string, args ...string) (f measurement, err error) {
-	cmd := exec.CommandContext(ctx, bench, append(args, "-json")...)
-	cmd.Dir = "../.."
-	cmd.Stderr = os.Stderr
+// writeOrders runs bench/orders, which is a separate module, and stores the table that it prints.
+func (s *suite) writeOrders(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, "go", "run", ".", "-for", s.length.String(), "-rounds", strconv.Itoa(s.rounds))
+	cmd.Dir, cmd.Stderr = "../orders", os.Stderr
 	out, err := cmd.Output()
+	fmt.Printf("%s", out)
 	if err != nil {
-		return f, err
+		return err
 	}
-	if err := json.Unmarshal(bytes.TrimSpace(out), &f); err != nil {
-		return f, errors.Join(err, fmt.Errorf("output %q", out))
-	}
-	return f, nil
+	return replaceBlock("orders", string(out)+s.roundsNote())
 }
 
-// formatNumber formats f with about three significant digits.
-func formatNumber(f float64) string {
-	switch {
-	case f >= 100:
-		return strconv.FormatFloat(f, 'f', 0, 64)
-	case f >= 10:
-		return strconv.FormatFloat(f, 'f', 1, 64)
+// roundsNote returns a paragraph that says how the rows of a table were obtained.
+func (s *suite) roundsNote() string {
+	if s.rounds == 1 {
+		return fmt.Sprintf("\nEach row is one run of %v.\n", s.length)
 	}
-	return strconv.FormatFloat(f, 'f', 2, 64)
-}
-
-// dateAndCommit returns the current date and commit, such as "2026-12-23, commit a693bd91".
-func dateAndCommit() string {
-	commit, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
-	if err != nil {
-		return time.Now().Format(time.DateOnly)
-	}
-	return time.Now().Format(time.DateOnly) + ", commit " + strings.TrimSpace(string(commit))
-}
-
-func etcdVersion() string {
-	out, err := exec.Command("go", "list", "-m", "-f", "{{.Version}}", "go.etcd.io/etcd/server/v3").Output()
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(out))
+	return fmt.Sprintf("\nEach row is the run with the median throughput among %d runs of %v.\n", s.rounds, s.length)
 }

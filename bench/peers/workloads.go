@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -19,7 +20,7 @@ type client struct {
 	lease  clientv3.LeaseID
 	leases []clientv3.LeaseID
 	mutex  *concurrency.Mutex
-	turn   int
+	next   int
 }
 
 // workload is a kind of load. Its optional prepare function runs once per client. Its step function performs one
@@ -63,7 +64,7 @@ func putIfAbsent(ctx context.Context, c *clientv3.Client, key string, lease clie
 	r, err := c.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).
 		Then(clientv3.OpPut(key, "", clientv3.WithLease(lease))).Commit()
 	if err == nil && !r.Succeeded {
-		err = errors.New("held")
+		err = errors.New("key already exists")
 	}
 	return err
 }
@@ -94,9 +95,9 @@ func grantManyLeases(ctx context.Context, c *client) error {
 }
 
 func renew(ctx context.Context, c *client) (time.Duration, error) {
-	c.turn++
+	c.next++
 	start := time.Now()
-	_, err := c.KeepAliveOnce(ctx, c.leases[c.turn%len(c.leases)])
+	_, err := c.KeepAliveOnce(ctx, c.leases[c.next%len(c.leases)])
 	return time.Since(start), err
 }
 
@@ -129,9 +130,9 @@ func lockAndUnlock(ctx context.Context, c *client) (time.Duration, error) {
 	return took, c.mutex.Unlock(ctx)
 }
 
-// failOver kills the leader and returns the time until a write through a surviving member succeeds. It restarts the
-// killed member before it returns.
-func (c *cluster) failOver(ctx context.Context, trial int) (time.Duration, error) {
+// failLeader kills or freezes the leader and returns the time until a write through another member succeeds. It
+// restarts or resumes the failed member before it returns.
+func (c *cluster) failLeader(ctx context.Context, trial int, freeze bool) (time.Duration, error) {
 	leader, err := c.leader(ctx)
 	if err != nil {
 		return 0, err
@@ -145,7 +146,11 @@ func (c *cluster) failOver(ctx context.Context, trial int) (time.Duration, error
 		return 0, err
 	}
 	start := time.Now()
-	c.kill(leader)
+	if !freeze {
+		c.kill(leader)
+	} else if err := c.members[leader].Process.Signal(syscall.SIGSTOP); err != nil {
+		return 0, err
+	}
 	for {
 		putCtx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		_, err = survivor.Put(putCtx, fmt.Sprintf("trial-%d", trial), "")
@@ -158,7 +163,12 @@ func (c *cluster) failOver(ctx context.Context, trial int) (time.Duration, error
 		}
 	}
 	took := time.Since(start)
-	if err := c.run(leader); err != nil {
+	if freeze {
+		err = c.members[leader].Process.Signal(syscall.SIGCONT)
+	} else {
+		err = c.run(leader)
+	}
+	if err != nil {
 		return 0, err
 	}
 	restarted, err := connect(leader)

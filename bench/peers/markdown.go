@@ -1,0 +1,83 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	resultsPage     = "../RESULTS.md"
+	performancePage = "../../docs/internals/performance.md"
+)
+
+// table is a Markdown table. It also prints each row as it is added, to show progress.
+type table struct{ strings.Builder }
+
+// newTable returns a table whose first textColumns columns are left-aligned. The others are right-aligned.
+func newTable(textColumns int, headers ...string) *table {
+	t := &table{}
+	t.addRow(headers...)
+	t.WriteString("|" + strings.Repeat("---|", textColumns) + strings.Repeat("--:|", len(headers)-textColumns) + "\n")
+	return t
+}
+
+func (t *table) addRow(cells ...string) {
+	row := "| " + strings.Join(cells, " | ") + " |\n"
+	fmt.Print(row)
+	t.WriteString(row)
+}
+
+// withUnit formats f with about three significant digits.
+func withUnit(f float64, unit string) string {
+	decimals := 2
+	switch {
+	case f >= 100:
+		decimals = 0
+	case f >= 10:
+		decimals = 1
+	}
+	return strconv.FormatFloat(f, 'f', decimals, 64) + " " + unit
+}
+
+// replaceBlock replaces the text between the comments "begin NAME" and "end NAME" in RESULTS.md.
+func replaceBlock(name, text string) error {
+	begin, end := "<!-- begin "+name+" -->\n", "<!-- end "+name+" -->"
+	return replaceInFile(resultsPage, "(?s)"+begin+".*?"+end, begin+"\n"+text+"\n"+end)
+}
+
+// recordRun records the current date and commit in the row of the performance page that belongs to a flag.
+func recordRun(flagName string) error {
+	commit, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
+	if err != nil {
+		return fmt.Errorf("git rev-parse: %w", err)
+	}
+	prefix := "| `-" + flagName + "` |"
+	row := fmt.Sprintf("%s %s | %s |", prefix, time.Now().Format(time.DateOnly), strings.TrimSpace(string(commit)))
+	return replaceInFile(performancePage, "(?m)^"+regexp.QuoteMeta(prefix)+".*$", row)
+}
+
+// replaceInFile replaces the matches of a regular expression in a file. It fails if there are none.
+func replaceInFile(path, pattern, replacement string) error {
+	page, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	re := regexp.MustCompile(pattern)
+	if !re.Match(page) {
+		return fmt.Errorf("%s contains no match for %q", path, pattern)
+	}
+	return os.WriteFile(path, re.ReplaceAllLiteral(page, []byte(replacement)), 0o644)
+}
+
+func etcdVersion() string {
+	out, err := exec.Command("go", "list", "-m", "-f", "{{.Version}}", "go.etcd.io/etcd/server/v3").Output()
+	if err != nil {
+		return "unknown"
+	}
+	return strings.TrimSpace(string(out))
+}

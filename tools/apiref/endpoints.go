@@ -1,0 +1,193 @@
+package main
+
+import (
+	"slices"
+	"strings"
+)
+
+// section is a tag with its endpoints.
+type section struct {
+	name, description string
+	endpoints         []endpoint
+}
+
+// endpoint is an OpenAPI operation.
+type endpoint struct {
+	op          *node
+	id, summary string
+	requestLine string  // the method and the path
+	permission  string  // in Markdown
+	parameters  []*node // those of the path, then those of the operation
+}
+
+var methods = []string{"get", "put", "post", "delete", "options", "head", "patch", "trace"}
+
+// groupByTag returns the sections and their endpoints in document order.
+func groupByTag(root *node) (sections []*section) {
+	for _, tag := range root.get("tags").all() {
+		sections = append(sections, &section{name: tag.require("name").text(), description: prose(tag.get("description"))})
+	}
+	for _, path := range root.get("paths").all() {
+		for _, child := range path.children {
+			if !slices.Contains(methods, child.key) {
+				continue
+			}
+			op := path.get(child.key)
+			tags := op.get("tags").texts()
+			i := slices.IndexFunc(sections, func(s *section) bool { return slices.Equal(tags, []string{s.name}) })
+			if i < 0 {
+				op.fail("an operation must have exactly one of the top-level tags")
+				continue
+			}
+			sections[i].endpoints = append(sections[i].endpoints, endpoint{
+				op: op, id: op.require("operationId").text(), summary: prose(op.require("summary")),
+				requestLine: strings.ToUpper(op.key) + " " + path.key, permission: describePermission(op),
+				parameters: slices.Concat(path.get("parameters").all(), op.get("parameters").all()),
+			})
+		}
+	}
+	return sections
+}
+
+// describePermission returns the verbs of which an API key must have one. The empty security requirement stands for
+// a sidecar without an auth file, which the introduction explains.
+func describePermission(op *node) string {
+	var verbs []string
+	for _, requirement := range op.require("security").all() {
+		if required := requirement.get("apiKey").texts(); len(required) > 0 {
+			verbs = append(verbs, strings.Join(mapSlice(required, code), " and "))
+		}
+	}
+	if len(verbs) == 0 {
+		return "None"
+	}
+	return strings.Join(verbs, " or ")
+}
+
+func (p *page) writeEndpoint(e endpoint) {
+	p.heading(3, e.summary, anchorOf("op", e.id))
+	p.codeBlock("text", e.requestLine)
+	p.paragraph(prose(e.op.get("description")))
+	p.block("- Required permission: " + e.permission + "\n- Operation ID: " + code(e.id))
+	if len(e.parameters) > 0 {
+		p.block("**Parameters**")
+		p.table([]string{"Name", "In", "Type", "Required", "Description"}, mapSlice(e.parameters, parameterRow))
+	}
+	if content := e.op.get("requestBody", "content"); content != nil {
+		p.writeRequestBody(content)
+	}
+	p.writeResponses(e.op.require("responses"))
+}
+
+func parameterRow(parameter *node) []string {
+	parameter = parameter.resolve()
+	schema := parameter.require("schema")
+	return []string{
+		code(parameter.require("name").text()), parameter.require("in").text(), typeName(schema),
+		yesNo(parameter.get("required").text() == "true"),
+		joinNonEmpty(" ", prose(parameter.require("description")), describeConstraints(schema)),
+	}
+}
+
+func yesNo(b bool) string {
+	if b {
+		return "Yes"
+	}
+	return "No"
+}
+
+// writeRequestBody lists the fields of the body with the endpoint, because most parameters are sent there.
+func (p *page) writeRequestBody(content *node) {
+	p.block("**Request body**")
+	p.paragraph(describeContent(content) + ".")
+	var written []*node
+	for _, media := range content.all() {
+		if schema := media.get("schema").resolve(); !slices.Contains(written, schema) {
+			p.writeFields(schema)
+			written = append(written, schema)
+		}
+	}
+	p.writeExamples("Example request body", content)
+}
+
+// describeContent names the type of a body in each of its media types.
+func describeContent(content *node) string {
+	var types []string
+	mediaByType := map[string][]string{}
+	for _, media := range content.all() {
+		schema := media.require("schema")
+		name := typeName(schema)
+		if details := joinNonEmpty(" ", prose(schema.get("description")), describeConstraints(schema)); details != "" {
+			name += " (" + strings.TrimSuffix(details, ".") + ")"
+		}
+		if mediaByType[name] == nil {
+			types = append(types, name)
+		}
+		mediaByType[name] = append(mediaByType[name], code(media.key))
+	}
+	return strings.Join(mapSlice(types, func(name string) string {
+		return name + " as " + strings.Join(mediaByType[name], " or ")
+	}), ", or ")
+}
+
+// writeExamples writes the examples of a body. Named examples are the consecutive lines of a stream.
+func (p *page) writeExamples(title string, content *node) {
+	for _, media := range content.all() {
+		if example := media.get("example"); example != nil {
+			p.block("**" + title + "**")
+			p.jsonBlock(example.json())
+		}
+		var lines []string
+		for _, example := range media.get("examples").all() {
+			if value := example.require("value"); value != nil {
+				lines = append(lines, value.json())
+			}
+		}
+		if len(lines) > 0 {
+			p.block("**" + title + "**")
+			p.codeBlock("jsonl", strings.Join(lines, "\n"))
+		}
+	}
+}
+
+// writeResponses writes the responses of an endpoint. Shared responses are errors, and link to the section on errors.
+func (p *page) writeResponses(responses *node) {
+	var rows [][]string
+	var common, headers []string
+	var inline []*node
+	for _, response := range responses.all() {
+		status, shared := response.key, response.resolve()
+		description := prose(shared.require("description"))
+		if shared == response {
+			rows = append(rows, []string{status, description, describeContent(response.get("content"))})
+			headers = append(headers, p.linkHeaders(response)...)
+			inline = append(inline, response)
+			continue
+		}
+		p.recordStatus(shared, status)
+		if anchor := anchorOf("error", shared.key); shared.get("x-common-error").text() == "true" {
+			common = append(common, link(status, anchor))
+		} else {
+			rows = append(rows, []string{link(status, anchor), description, describeErrorBody(shared)})
+		}
+	}
+	p.block("**Responses**")
+	p.table([]string{"Status", "Description", "Body"}, rows)
+	var notes []string
+	if len(common) > 0 {
+		notes = append(notes, "- Common errors: "+strings.Join(common, ", "))
+	}
+	if slices.Sort(headers); len(headers) > 0 {
+		notes = append(notes, "- Headers: "+strings.Join(slices.Compact(headers), ", "))
+	}
+	p.block(strings.Join(notes, "\n"))
+	for _, response := range inline {
+		for _, media := range response.get("content").all() {
+			if schema := media.get("schema"); schema.get("properties") != nil { // an inline object
+				p.block("**Response body (" + response.key + ")**")
+				p.writeFields(schema)
+			}
+		}
+		p.writeExamples("Example response ("+response.key+")", response.get("content"))
+	}
+}

@@ -1,0 +1,206 @@
+package main
+
+import (
+	"flag"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+)
+
+var update = flag.Bool("update", false, "rewrite docs/reference/http-api.md")
+
+const (
+	specPath = "../../api/openapi.yaml"
+	pagePath = "../../docs/reference/http-api.md"
+)
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+func generatePage(t *testing.T) string {
+	t.Helper()
+	page, err := generate([]byte(readFile(t, specPath)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return page
+}
+
+func TestReference_MatchesSpec(t *testing.T) {
+	want := generatePage(t)
+	if *update {
+		if err := os.WriteFile(pagePath, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if readFile(t, pagePath) != want {
+		t.Error("docs/reference/http-api.md is out of date; run go test ./tools/apiref -update")
+	}
+}
+
+func TestReference_Anchors_AreUnique(t *testing.T) {
+	seen := map[string]bool{}
+	for _, anchor := range regexp.MustCompile(`<a id="[^"]*">`).FindAllString(generatePage(t), -1) {
+		if seen[anchor] {
+			t.Errorf("duplicate anchor %s", anchor)
+		}
+		seen[anchor] = true
+	}
+}
+
+const minimalSpec = `openapi: 3.1.0
+info: {title: t, version: '1'}
+tags: [{name: Things}]
+x-error-codes: {gone: It is gone.}
+paths:
+  /things:
+    get:
+      operationId: list
+      tags: [Things]
+      summary: List things
+      security: []
+      responses:
+        '200': {description: OK., content: {application/json: {schema: {$ref: '#/components/schemas/Problem'}}}}
+        '410': {$ref: '#/components/responses/Gone'}
+components:
+  responses:
+    Gone:
+      description: Gone.
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties: {code: {x-extensible-enum: [gone]}, status: {const: 410}}
+  schemas:
+    Problem: {description: A problem., type: object, properties: {code: {type: string}}}
+`
+
+func TestGenerate_UnsupportedConstruct_Fails(t *testing.T) {
+	if _, err := generate([]byte(minimalSpec)); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct{ old, replacement, want string }{
+		"top-level key":      {"paths:", "webhooks: {}\npaths:", "#/webhooks"},
+		"operation key":      {"security: []", "security: []\n      deprecated: true", "get/deprecated"},
+		"schema keyword":     {"{type: string}", "{type: string, not: {const: a}}", "code/not"},
+		"nested constraint":  {"{type: string}", "{oneOf: [{type: string, minLength: 1}]}", "oneOf/0/minLength"},
+		"security scheme":    {"security: []", "security: [{oauth: [read]}]", "security/0/oauth"},
+		"unused parameter":   {"components:", "components:\n  parameters: {p: {name: p}}", "components/parameters"},
+		"undeclared tag":     {"tags: [Things]", "tags: [Other]", "top-level tags"},
+		"dangling reference": {"responses/Gone'", "responses/Missing'", "cannot resolve"},
+		"undescribed code":   {"[gone]", "[gone, lost]", "lost is missing"},
+		"unused code":        {"{gone:", "{lost: It is lost., gone:", "x-error-codes/lost"},
+		"conflicting status": {"'410':", "'404':", "statuses 404 and 410"},
+		"relative link":      {"A problem.", "'See [this](other.md).'", "a link must start with"},
+		"duplicate key":      {"security: []", "security: []\n      security: []", "already defined"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := generate([]byte(strings.Replace(minimalSpec, c.old, c.replacement, 1)))
+			if err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("got error %v, want one that contains %q", err, c.want)
+			}
+		})
+	}
+}
+
+// TestExamples_MatchSchemas validates every example in the specification against its schema.
+func TestExamples_MatchSchemas(t *testing.T) {
+	s, err := parseSpec([]byte(readFile(t, specPath)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	compiler := jsonschema.NewCompiler()
+	compiler.AssertFormat()
+	if err := compiler.AddResource("mem:spec", makeStrict(decodeJSON(t, s.root))); err != nil {
+		t.Fatal(err)
+	}
+	examples := findExamples(s.root, "mem:spec#")
+	if len(examples) == 0 {
+		t.Fatal("found no examples")
+	}
+	for _, e := range examples {
+		schema, err := compiler.Compile(e.schemaURL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := schema.Validate(decodeJSON(t, e.value)); err != nil {
+			t.Errorf("line %d: %v", e.value.yaml.Line, err)
+		}
+	}
+}
+
+func decodeJSON(t *testing.T, n *node) any {
+	t.Helper()
+	value, err := jsonschema.UnmarshalJSON(strings.NewReader(n.json()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
+
+// makeStrict removes the allowances for future releases from a specification, so that a misspelled field, value or
+// event makes an example invalid.
+func makeStrict(value any) any {
+	switch value := value.(type) {
+	case []any:
+		for _, item := range value {
+			makeStrict(item)
+		}
+	case map[string]any:
+		for _, item := range value {
+			makeStrict(item)
+		}
+		if known := value["x-extensible-enum"]; known != nil {
+			value["enum"] = known
+		}
+		if value["UnknownEvent"] != nil {
+			value["UnknownEvent"] = false
+		}
+		if value["type"] != nil && value["properties"] != nil {
+			value["additionalProperties"] = false
+		}
+	}
+	return value
+}
+
+type example struct {
+	value     *node
+	schemaURL string
+}
+
+var pointerEscaper = strings.NewReplacer("~", "~0", "/", "~1")
+
+// findExamples returns the examples of the media types and schemas at or below n, whose location is url.
+func findExamples(n *node, url string) (examples []example) {
+	isMediaType := n.get("schema") != nil
+	if value := n.get("example"); isMediaType && value != nil {
+		examples = append(examples, example{value, url + "/schema"})
+	}
+	for _, e := range n.get("examples").all() {
+		if isMediaType {
+			examples = append(examples, example{e.get("value"), url + "/schema"})
+		} else {
+			examples = append(examples, example{e, url})
+		}
+	}
+	for i, child := range n.children {
+		segment := pointerEscaper.Replace(child.key)
+		if segment == "" {
+			segment = strconv.Itoa(i)
+		}
+		examples = slices.Concat(examples, findExamples(child, url+"/"+segment))
+	}
+	return examples
+}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+)
+
+// page renders a specification.
+type page struct {
+	markdown
+	root *node
+
+	// The response headers and error statuses are collected from the endpoints, and rendered after them.
+	headers  map[string]*node  // by header name
+	statuses map[string]string // by the name of a shared response
+}
+
+// generate returns the reference page for an OpenAPI document. It fails if the page would omit any part of it.
+func generate(source []byte) (string, error) {
+	s, err := parseSpec(source)
+	if err != nil {
+		return "", err
+	}
+	p := &page{root: s.root, headers: map[string]*node{}, statuses: map[string]string{}}
+	sections := groupByTag(s.root)
+	p.writeIntroduction(sections)
+	p.writeIndex(sections)
+	for _, section := range sections {
+		p.heading(2, section.name, anchorOf("tag", section.name))
+		p.paragraph(section.description)
+		for _, e := range section.endpoints {
+			p.writeEndpoint(e)
+		}
+	}
+	p.writeErrors()
+	p.writeHeaders()
+	p.writeSchemas()
+	if err := s.err(); err != nil {
+		return "", err
+	}
+	return p.String(), nil
+}
+
+func (p *page) writeIntroduction(sections []*section) {
+	info := p.root.require("info")
+	p.block("<!-- Generated from api/openapi.yaml. Edit that file, then run `go test ./tools/apiref -update`. -->")
+	p.block("# HTTP API reference")
+	p.paragraph(prose(info.get("summary")), "This page lists every endpoint, error code and schema.",
+		"For a walkthrough with curl, start with the [HTTP API guide](../guides/http-api.md).")
+	p.paragraph(fmt.Sprintf("The page describes version %s of the %s API. It is generated from "+
+		"[openapi.yaml](../../api/openapi.yaml) (OpenAPI %s), which every sidecar also serves at `/openapi.yaml`.",
+		info.require("version").text(), info.require("title").text(), p.root.require("openapi").text()))
+	if license := info.get("license"); license != nil {
+		license.get("identifier") // the SPDX identifier duplicates the name
+		p.paragraph("The specification is licensed under " + license.require("name").text() + ".")
+	}
+
+	contents := []string{"- " + link("Conventions", "conventions"), "- " + link("Endpoint index", "endpoint-index")}
+	for _, s := range sections {
+		contents = append(contents, "  - "+link(s.name, anchorOf("tag", s.name)))
+	}
+	contents = append(contents, "- "+link("Errors", "errors"), "- "+link("Response headers", "response-headers"),
+		"- "+link("Schemas", "schemas"))
+	p.block(strings.Join(contents, "\n"))
+
+	p.block("## Conventions")
+	var rows [][]string
+	for _, server := range p.root.get("servers").all() {
+		rows = append(rows, []string{"Base URL", code(server.require("url").text()), prose(server.get("description"))})
+	}
+	if scheme := p.root.get("components", "securitySchemes", "apiKey"); scheme != nil {
+		if scheme.get("type").text() != "http" || scheme.get("scheme").text() != "bearer" {
+			scheme.fail("only bearer authentication is supported")
+		}
+		rows = append(rows, []string{"Credentials", code("Authorization: Bearer KEY"), prose(scheme.get("description"))})
+	}
+	p.table([]string{"Setting", "Value", "Description"}, rows)
+	p.paragraph(prose(info.get("description")))
+}
+
+func (p *page) writeIndex(sections []*section) {
+	p.block("## Endpoint index")
+	for _, s := range sections {
+		p.block("**" + link(s.name, anchorOf("tag", s.name)) + "**")
+		p.table([]string{"Endpoint", "Operation", "Permission"}, mapSlice(s.endpoints, func(e endpoint) []string {
+			return []string{code(e.requestLine), link(e.summary, anchorOf("op", e.id)), e.permission}
+		}))
+	}
+}

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+const problemMediaType = "application/problem+json"
+
+// problemRefinement returns the properties with which an error response narrows the Problem schema. It returns nil if
+// the body is not a problem document.
+func problemRefinement(response *node) *node {
+	schema := response.get("content", problemMediaType, "schema")
+	if schema == nil {
+		return nil
+	}
+	parts := schema.get("allOf").all()
+	if len(parts) != 2 || parts[0].resolve().key != "Problem" {
+		schema.fail("expected allOf with a reference to Problem and a schema for its code and status")
+		return nil
+	}
+	return parts[1]
+}
+
+func errorCodes(refinement *node) []string {
+	return refinement.get("properties", "code", "x-extensible-enum").texts()
+}
+
+func describeErrorBody(response *node) string {
+	refinement := problemRefinement(response)
+	if refinement == nil {
+		return describeContent(response.get("content"))
+	}
+	return schemaLink("Problem") + " with code " + strings.Join(mapSlice(errorCodes(refinement), code), " or ")
+}
+
+// recordStatus records the HTTP status of a shared response, which must be the same wherever the response is used.
+func (p *page) recordStatus(response *node, status string) {
+	if known := p.statuses[response.key]; known != "" && known != status {
+		response.fail("the response is used with the statuses %s and %s", known, status)
+	}
+	p.statuses[response.key] = status
+}
+
+// writeErrors writes the shared responses, sorted by status. Problem documents come before plain-text errors.
+func (p *page) writeErrors() {
+	var problems, others []*node
+	for _, response := range p.root.get("components", "responses").all() {
+		if refinement := problemRefinement(response); refinement != nil {
+			p.recordStatus(response, refinement.get("properties", "status", "const").text())
+			problems = append(problems, response)
+		} else {
+			others = append(others, response)
+		}
+	}
+	byStatus := func(a, b *node) int { return cmp.Compare(p.statuses[a.key], p.statuses[b.key]) }
+	slices.SortStableFunc(problems, byStatus)
+	slices.SortStableFunc(others, byStatus)
+
+	p.block("## Errors")
+	p.paragraph("Unless noted otherwise, the body of an error response is a", schemaLink("Problem"), "as",
+		code(problemMediaType)+".", "Use its `code` field to distinguish errors that have the same status.",
+		"Future releases may add codes.")
+	for _, response := range slices.Concat(problems, others) {
+		p.writeError(response)
+	}
+}
+
+func (p *page) writeError(response *node) {
+	status := p.statuses[response.key]
+	if status == "" {
+		response.fail("the response has no status, because no endpoint uses it")
+	}
+	p.heading(3, status+" "+response.key, anchorOf("error", response.key))
+	refinement := problemRefinement(response)
+	var body string
+	if refinement == nil {
+		body = "The body is a " + describeContent(response.get("content")) + "."
+	} else if required := refinement.get("required").texts(); len(required) > 0 {
+		body = "These fields are always present: " + codeList(required) + "."
+	}
+	p.paragraph(prose(response.require("description")), body)
+	p.table([]string{"Code", "Meaning"}, mapSlice(errorCodes(refinement), func(name string) []string {
+		return []string{code(name), prose(p.root.require("x-error-codes").require(name))}
+	}))
+	if headers := p.linkHeaders(response); len(headers) > 0 {
+		p.block("Headers: " + strings.Join(headers, ", "))
+	}
+}
+
+// linkHeaders returns links to the headers of a response, and records the headers for writeHeaders.
+func (p *page) linkHeaders(response *node) []string {
+	return mapSlice(response.get("headers").all(), func(header *node) string {
+		definition := header.resolve()
+		if known := p.headers[header.key]; known != nil && known != definition {
+			header.fail("the header has another definition at %s", known.path)
+		}
+		p.headers[header.key] = definition
+		return link(code(header.key), "response-headers")
+	})
+}
+
+func (p *page) writeHeaders() {
+	p.block("## Response headers")
+	p.paragraph("Each endpoint and error lists its headers. A required header is present in every response that lists it.")
+	rows := mapSlice(slices.Sorted(maps.Keys(p.headers)), func(name string) []string {
+		header := p.headers[name]
+		schema := header.require("schema")
+		return []string{code(name), typeName(schema), yesNo(header.get("required").text() == "true"),
+			joinNonEmpty(" ", prose(header.require("description")), describeConstraints(schema))}
+	})
+	p.table([]string{"Header", "Type", "Required", "Description"}, rows)
+}

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+func schemaLink(name string) string { return link(name, anchorOf("schema", name)) }
+
+// writeSchemas writes all named schemas in alphabetical order.
+func (p *page) writeSchemas() {
+	schemas := slices.SortedFunc(slices.Values(p.root.get("components", "schemas").all()), func(a, b *node) int {
+		return cmp.Compare(strings.ToLower(a.key), strings.ToLower(b.key))
+	})
+	p.block("## Schemas")
+	p.paragraph(strings.Join(mapSlice(schemas, func(s *node) string { return schemaLink(s.key) }), ", "))
+	for _, schema := range schemas {
+		p.heading(3, schema.key, anchorOf("schema", schema.key))
+		p.paragraph(prose(schema.require("description")))
+		p.writeDefinition(schema)
+		for _, example := range schema.get("examples").all() {
+			p.block("**Example**")
+			p.jsonBlock(example.json())
+		}
+	}
+}
+
+// writeDefinition writes the type, constraints and fields of a schema, followed by those of its inline variants.
+func (p *page) writeDefinition(schema *node) {
+	if name, constraints := typeName(schema), describeConstraints(schema); name != "object" || constraints != "" {
+		p.paragraph("Type: "+name+".", constraints)
+	}
+	p.writeFields(schema)
+	for _, variant := range slices.Concat(variants(schema), variants(schema.get("items"))) {
+		if title := variant.get("title"); title != nil {
+			p.block("**" + title.text() + "**")
+			p.writeDefinition(variant)
+		}
+	}
+}
+
+func variants(schema *node) []*node {
+	return slices.Concat(schema.get("anyOf").all(), schema.get("oneOf").all())
+}
+
+func (p *page) writeFields(schema *node) {
+	p.table([]string{"Field", "Type", "Required", "Description"}, fieldRows(schema, ""))
+}
+
+// fieldRows returns a table row for each field of a schema. The fields of inline objects are included under names
+// such as holds[].request_ids.
+func fieldRows(schema *node, prefix string) (rows [][]string) {
+	if items := schema.get("items"); items != nil {
+		return fieldRows(items, prefix+"[]")
+	}
+	if prefix != "" {
+		prefix += "."
+	}
+	required := schema.get("required").texts()
+	for _, field := range schema.get("properties").all() {
+		rows = append(rows, []string{code(prefix + field.key), typeName(field), yesNo(slices.Contains(required, field.key)),
+			describeField(field)})
+		rows = append(rows, fieldRows(field, prefix+field.key)...)
+	}
+	for _, field := range schema.get("patternProperties").all() {
+		rows = append(rows, []string{"Names matching " + code(field.key), typeName(field), "No", describeField(field)})
+	}
+	return rows
+}
+
+// describeField returns the description and constraints of a field. A reference without a description of its own
+// inherits that of its target.
+func describeField(field *node) string {
+	description := cmp.Or(field.get("description"), field.resolve().get("description"))
+	return joinNonEmpty(" ", prose(description), describeConstraints(field))
+}
+
+// typeName returns a short description of a schema's type, with links to named schemas.
+func typeName(schema *node) string {
+	if schema.get("$ref") != nil {
+		return schemaLink(schema.resolve().key)
+	}
+	if alternatives := variants(schema); len(alternatives) > 0 {
+		return strings.Join(mapSlice(alternatives, func(variant *node) string {
+			if title := variant.get("title"); title != nil {
+				return "*" + title.text() + "*"
+			}
+			return typeName(variant)
+		}), " or ")
+	}
+	types := schema.get("type").texts()
+	if len(types) == 0 {
+		types = literalTypes(schema)
+	}
+	if i := slices.Index(types, "array"); i >= 0 && schema.get("items") != nil {
+		types[i] += " of " + typeName(schema.get("items"))
+	}
+	if values := schema.get("additionalProperties"); values != nil && len(values.children) > 0 {
+		return "map of string to " + typeName(values)
+	}
+	return cmp.Or(strings.Join(types, " or "), "any")
+}
+
+var yamlToJSONType = map[string]string{"!!str": "string", "!!int": "integer", "!!float": "number", "!!bool": "boolean",
+	"!!null": "null"}
+
+// literalTypes infers the types of a schema from the values of its const or enum.
+func literalTypes(schema *node) (types []string) {
+	values := schema.get("enum").all()
+	if value := schema.get("const"); value != nil {
+		values = []*node{value}
+	}
+	for _, value := range values {
+		if name := yamlToJSONType[value.yaml.ShortTag()]; !slices.Contains(types, name) {
+			types = append(types, name)
+		}
+	}
+	return types
+}
+
+// rangeKeywords lists the pairs of keywords that define a lower and an upper bound.
+var rangeKeywords = []struct{ label, unit, lower, upper string }{
+	{"Range", "", "minimum", "maximum"},
+	{"Length", " length", "minLength", "maxLength"},
+	{"Items", " items", "minItems", "maxItems"},
+}
+
+// valueKeywords lists the keywords whose value is a scalar or a list of scalars.
+var valueKeywords = []struct{ label, keyword string }{
+	{"Always", "const"}, {"Allowed values:", "enum"}, {"Known values:", "x-extensible-enum"}, {"Format:", "format"},
+	{"Encoding:", "contentEncoding"}, {"Pattern:", "pattern"}, {"Default:", "default"},
+}
+
+// describeConstraints returns a sentence for each validation keyword of a schema and of its array items.
+func describeConstraints(schema *node) string {
+	var sentences []string
+	for _, r := range rangeKeywords {
+		switch lower, upper := schema.get(r.lower).text(), schema.get(r.upper).text(); {
+		case lower != "" && upper != "":
+			sentences = append(sentences, fmt.Sprintf("%s: %s to %s.", r.label, lower, upper))
+		case lower != "":
+			sentences = append(sentences, fmt.Sprintf("Minimum%s: %s.", r.unit, lower))
+		case upper != "":
+			sentences = append(sentences, fmt.Sprintf("Maximum%s: %s.", r.unit, upper))
+		}
+	}
+	for _, v := range valueKeywords {
+		if values := schema.get(v.keyword).texts(); len(values) > 0 {
+			sentences = append(sentences, v.label+" "+codeList(values)+".")
+		}
+	}
+	if required := schema.get("required").texts(); len(required) > 0 && schema.get("properties") == nil {
+		sentences = append(sentences, "Required fields: "+codeList(required)+".")
+	}
+	if extra := schema.get("additionalProperties"); extra != nil && extra.yaml.Value == "false" {
+		sentences = append(sentences, "Unknown fields are rejected.")
+	}
+	if items := schema.get("items"); items != nil {
+		if constraints := describeConstraints(items); constraints != "" {
+			sentences = append(sentences, "Each item: "+constraints)
+		}
+	}
+	return strings.Join(sentences, " ")
+}
